@@ -104,7 +104,7 @@ dist: ## dist/: static binaries, .deb, .rpm, wheels and images for Linux on amd6
 # The tests would install it too, but several at once, and within their timeouts.
 .PHONY: s3-server
 s3-server:
-	@[ '$(TEST_S3)' = none ] || internal/s3test/install.sh $(or $(TEST_S3),versitygw) >/dev/null
+	@[ '$(TEST_S3)' = none ] || internal/testing/s3test/install.sh $(or $(TEST_S3),versitygw) >/dev/null
 
 # cmd/zodbrepl is a third of the work, mostly on one core. With more packages beside it, it would end long after them.
 .PHONY: test
@@ -146,7 +146,7 @@ endif
 # The simulated site has its bucket in memory, whatever the server.
 .PHONY: seaweedfs
 seaweedfs: ## the packages whose tests use S3, in small scopes, against seaweedfs; needs micromamba
-	@internal/s3test/install.sh seaweedfs >/dev/null
+	@internal/testing/s3test/install.sh seaweedfs >/dev/null
 	TEST_S3=seaweedfs CGO_ENABLED=0 $(GOTEST) -short -p 4 -timeout 30m -skip TestASiteSurvives $(GOTESTFLAGS) \
 		$$($(GO) list -f '{{.ImportPath}} {{.TestImports}} {{.XTestImports}}' ./... | awk '/s3test/ { print $$1 }')
 

@@ -5,7 +5,7 @@ import (
 	"compress/zlib"
 	"io"
 
-	"zodbrepl/internal/pickle"
+	"zodbrepl/internal/zodb/pickle"
 )
 
 // The data of a data record is two pickles: the object's class, then its state. A blob's state is None, because its

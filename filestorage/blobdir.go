@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // BlobLayout says where a blob directory has the file of a blob (ZODB: the layouts in blob.py):

@@ -5,7 +5,7 @@ package filestorage
 import (
 	"os"
 
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 )
 
 // Health is [FileReport].

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 
 	"github.com/stretchr/testify/require"
 )

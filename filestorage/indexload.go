@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 )
 
 // ErrStaleIndex is matched by errors about an index of another Data.fs: the file was replaced, packed or cut since the

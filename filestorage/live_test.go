@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // liveWriter writes to a file as FileStorage does: a vote appends with status 'c', in several writes, and flushes;

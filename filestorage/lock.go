@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
 )
 
 // Lock is FileStorage's lock on a Data.fs that is open for writing: an flock on Data.fs.lock, which contains "

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // Reader is random access to the bytes of a Data.fs, which may grow.

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
 )
 
 // Server is what is known of the process that holds the lock of a Data.fs. The zero Server writes to that file, or

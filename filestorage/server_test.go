@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/kernel"
 )
 
 // The tests with a real server, also of another user, are in scripts/interop.

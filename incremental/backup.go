@@ -14,7 +14,7 @@ import (
 	"zodbrepl/incremental/internal/blobcopy"
 	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/continuity"
+	"zodbrepl/internal/repo/continuity"
 )
 
 // Backup writes what was committed to Data.fs since the last increment into the repository. Without a change it

@@ -14,8 +14,8 @@ import (
 	"zodbrepl/incremental/internal/blobcopy"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // adopt creates entries for the increments of the newest chain that have none: those that repozo made, and one that a

@@ -18,10 +18,10 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/continuity"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // Damage in Data.fs must neither replace its backup nor keep new transactions from being saved. So a run that finds

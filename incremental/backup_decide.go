@@ -12,9 +12,9 @@ import (
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // plan is how the next increment is made.

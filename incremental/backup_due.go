@@ -16,7 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/patch"
+	"zodbrepl/internal/zodb/patch"
 )
 
 // FullPolicy says when a backup asks for a full, which begins a new chain: see BackupResult.Due. The zero FullPolicy

@@ -10,9 +10,9 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // accept clears the findings that end when a run has accepted Data.fs. It returns a damaged header that the chain has

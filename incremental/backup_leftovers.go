@@ -15,8 +15,8 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // removeDead removes what a run that died left half-written: its temporary files, but not repozo's tmp.tmp, and the

@@ -9,7 +9,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/internal/idlist"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // saveOld makes one more delta before the full that follows a pack: of the transactions that were committed after the

@@ -10,7 +10,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // overwrite commits revisions of one object: a pack removes all but the last.

@@ -17,9 +17,9 @@ import (
 	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // BackupOptions says what to back up and how. Data and Repository are required.

@@ -11,20 +11,20 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/patchmaker"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/continuity"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/patch"
-	"zodbrepl/internal/patching"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/patchstate"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/zodb/patch"
 )
 
 // packing is what the full backup after a pack does beside storing the whole file. No failure here fails the backup:
 // its entry then has no patch.
 type packing struct {
 	*run
-	record patching.Pack
+	record patchstate.Pack
 	patch  history.Patch
 	job    *patchmaker.Job // nil: no patch is made
 	temp   string

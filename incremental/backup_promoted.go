@@ -13,8 +13,8 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/continuity"
 )
 
 // The repository of a promoted host may have no entry of the chain that it applied as a standby. Its first full backup

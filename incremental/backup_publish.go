@@ -17,11 +17,11 @@ import (
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/continuity"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // writeAll is write, with a delta of their own for the transactions before a damaged header: standbys and earlier
@@ -179,7 +179,7 @@ func (r *run) publish(ctx context.Context, at *tip, src source, e *history.Entry
 		crashpoint.At(ctx, "begun")
 		at.begin = nil
 	} else if e.Kind == history.Full {
-		own := evidence.OfOwn(r.Repository)
+		own := auditstate.OfOwn(r.Repository)
 		if err := own.NoteChain(ctx, r.dir.History, at.head); err != nil && ctx.Err() == nil {
 			r.Log.Warn("cannot record a chain for the audit", "repository", r.Repository, "err", err)
 		}

@@ -15,11 +15,11 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/gentle"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/lowimpact"
 )
 
 // ResolveData returns the path by which a log and a state know a Data.fs: the same through every link to its
@@ -91,7 +91,7 @@ func (r *run) identify(f *os.File, data *filestorage.File) (source, error) {
 }
 
 func (r *run) observed(ctx context.Context, f *os.File) filestorage.Reader {
-	return observedReader{crashpoint.Wrap[filestorage.Reader](ctx, gentle.Open(f)), r.Moved}
+	return observedReader{crashpoint.Wrap[filestorage.Reader](ctx, lowimpact.Open(f)), r.Moved}
 }
 
 // observedReader reports each read.

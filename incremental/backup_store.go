@@ -17,12 +17,11 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/continuity"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/gentle"
-	"zodbrepl/internal/salvage"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/lowimpact"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // How many slabs the hash may fall behind.
@@ -66,7 +65,7 @@ func (r *run) store(ctx context.Context, p plan, d *history.Data, blobs *reposit
 	if err != nil {
 		return nil, err
 	}
-	d.EndHash, err = repository.HashEnd(steady.Twice(p.File, p.Name()), d.Position)
+	d.EndHash, err = repository.HashEnd(streams.ReadTwice(p.File, p.Name()), d.Position)
 	return header, r.dir.Unreadable(p.File, err)
 }
 
@@ -119,13 +118,13 @@ func (r *run) copy(ctx context.Context, p plan, d *history.Data, check *filestor
 // Its bytes are read from the new file then, not from Data.fs, so that what is hashed and checked is what is
 // stored. A delta begins between two blocks and cannot share any; and to let the kernel copy (copy_file_range)
 // saves nothing, since every byte is read for its hash.
-func (r *run) share(p plan, f *os.File, start, end int64) (raw io.ReadCloser, stored *gentle.Writer, err error) {
-	g := gentle.Open(f)
-	from := func(pos int64) io.Reader { return steady.SectionTwice(p.File, p.Name(), pos, end) }
+func (r *run) share(p plan, f *os.File, start, end int64) (raw io.ReadCloser, stored *lowimpact.Writer, err error) {
+	g := lowimpact.Open(f)
+	from := func(pos int64) io.Reader { return streams.ReadSectionTwice(p.File, p.Name(), pos, end) }
 	if start != 0 || p.codec != (codec.None{}) || p.likeness == continuity.Altered {
 		return io.NopCloser(from(start)), g.Writer(), nil
 	}
-	n := gentle.Clone(f, p.file, end)
+	n := lowimpact.Clone(f, p.file, end)
 	if n == 0 {
 		return io.NopCloser(from(0)), g.Writer(), f.Truncate(0)
 	}
@@ -136,7 +135,7 @@ func (r *run) share(p plan, f *os.File, start, end int64) (raw io.ReadCloser, st
 	raw = struct {
 		io.Reader
 		io.Closer
-	}{io.MultiReader(steady.SectionTwice(gentle.Open(shared), p.Name(), 0, n), from(n)), shared}
+	}{io.MultiReader(streams.ReadSectionTwice(lowimpact.Open(shared), p.Name(), 0, n), from(n)), shared}
 	return raw, g.WriterAfter(n), nil
 }
 

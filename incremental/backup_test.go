@@ -18,7 +18,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func TestTheLifeOfARepository(t *testing.T) {

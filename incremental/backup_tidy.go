@@ -15,9 +15,9 @@ import (
 	"zodbrepl/incremental/internal/dirstate"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/sys/durable"
 )
 
 // tidied is the state in which tidy leaves the directory.

@@ -11,11 +11,11 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/continuity"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // tip is the end of the log, which this host may continue. publish advances it.
@@ -67,7 +67,7 @@ func (r *run) settle(ctx context.Context, at *tip, src source) error {
 				return err
 			}
 			if at.moved {
-				if err := evidence.Adopt(ctx, r.Repository, head.Host, r.Node.Host); err != nil {
+				if err := auditstate.Adopt(ctx, r.Repository, head.Host, r.Node.Host); err != nil {
 					r.Log.Warn("cannot take over the audit's records of the former host name", "err", err)
 				}
 			}
@@ -97,8 +97,8 @@ func (r *run) settle(ctx context.Context, at *tip, src source) error {
 
 // noteEmptied makes check warn if a log is about to begin where this host has had one.
 func (r *run) noteEmptied(ctx context.Context) error {
-	own := evidence.OfOwn(r.Repository)
-	if !(evidence.Used{Data: r.Data}).Had(own) {
+	own := auditstate.OfOwn(r.Repository)
+	if !(auditstate.Used{Data: r.Data}).Had(own) {
 		return nil
 	}
 	r.Log.Info("the repository had backups, and has no log now: a new one begins", "repository", r.Repository)

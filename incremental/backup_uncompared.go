@@ -10,8 +10,8 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/continuity"
 )
 
 // A damaged chain must not keep Data.fs from a full backup. But the hashes of that backup vouch for any damage in

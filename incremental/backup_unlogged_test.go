@@ -9,7 +9,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // withUnloggedFull returns a repository whose log ends with a delta without transactions, and the stamp of a full

@@ -20,9 +20,9 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // Of package backend.

@@ -12,9 +12,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // A file system on which a lock of one host is none for another, as NFS may be mounted: while one host backs up, the

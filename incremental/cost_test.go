@@ -23,7 +23,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // opened returns the names of the files and directories of a repository that are opened while do runs, in their order.

@@ -12,7 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // damages are what may happen to the file of an entry.

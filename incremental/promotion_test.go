@@ -17,9 +17,9 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // promote returns the world of a node that followed the repository up to an entry, and was promoted where this

@@ -16,7 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // Any life: growth, packs, aborts, backups that die anywhere, a clock that jumps, logs and hints that get lost,

@@ -15,8 +15,8 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 func addFinding(t *testing.T, data string, repo backend.Source, kind finding.Kind) {

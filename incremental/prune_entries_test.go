@@ -15,7 +15,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func withOrphans(o *retention.Options) { o.Orphans = true }

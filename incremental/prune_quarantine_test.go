@@ -15,7 +15,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // elsewhere is a place on another host: nobody knows there since when a file has its name.

@@ -14,8 +14,8 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/readtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/readtest"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // losesNoMore requires that no failed read makes remove delete a file, or a line of a .dat, that stays without one.

@@ -12,9 +12,9 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func TestLinksInTheRepository(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/blobcopy"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 func TestAMasterThatWasCutOffLeavesTheFilesOfItsSuccessor(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // countingDir counts the increments that are being read. It needs a synctest bubble, where the sleep

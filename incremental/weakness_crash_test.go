@@ -10,9 +10,9 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func TestWeakness_CrashBetweenDataAndDat(t *testing.T) {

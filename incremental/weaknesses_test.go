@@ -16,9 +16,9 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // The weaknesses of repozo, each beaten. Those of recovering are with package restore.

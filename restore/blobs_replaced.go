@@ -11,8 +11,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // listReplaced lists the blobs that only the old output names. It keeps what an earlier run has listed and not moved.

@@ -18,8 +18,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )

@@ -11,7 +11,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"

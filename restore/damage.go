@@ -6,7 +6,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // A backup whose hashes are right may have been made of a damaged Data.fs. It is recovered as it is, and reported.

@@ -17,12 +17,12 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/salvage"
-	"zodbrepl/internal/space"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/zodb/salvage"
 	"zodbrepl/restore/node"
 )
 
@@ -223,7 +223,7 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 		return err
 	}
 	d.first = cmp.Or(d.first, r.catalog)
-	err := space.Require(d.Scratch, (r.res.Size+r.res.BlobBytes)/10*11, "the drill")
+	err := durable.RequireSpace(d.Scratch, (r.res.Size+r.res.BlobBytes)/10*11, "the drill")
 	if errors.Is(err, unix.ENOSPC) {
 		return fault.New(nil, "").Because(err).Remedy("give a directory with more free space: --scratch DIR")
 	}

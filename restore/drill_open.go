@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 //go:embed drill_open.py

@@ -8,8 +8,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/streams"
 )
 

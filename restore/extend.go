@@ -12,10 +12,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/space"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 )
 
 // extend appends to an earlier recovery. ok is false when there is none, or when it is no prefix of the result.
@@ -126,7 +125,7 @@ type pending struct {
 // newPending returns one for the bytes from start to at most end, if they fit twice beside the output.
 func newPending(ctx context.Context, output string, start, end int64) *pending {
 	p, dir := &pending{skip: start}, filepath.Dir(output)
-	if end > start && space.Require(dir, 2*(end-start), "the new transactions") == nil {
+	if end > start && durable.RequireSpace(dir, 2*(end-start), "the new transactions") == nil {
 		f, _ := durable.CreateUnnamed(dir)
 		p.file = crashpoint.Wrap(ctx, f)
 	}

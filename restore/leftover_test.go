@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 )
 
 // A recovery that was killed leaves a temporary file as large as the database. Whatever the next one does, it is gone

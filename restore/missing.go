@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // The values of RecoverResult.Skipped.

@@ -18,10 +18,10 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/continuity"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/sys/durable"
 )
 
 // MayStart reports whether a server may start on a Data.fs that exists, and on its blob directory, which may be "". It

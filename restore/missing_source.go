@@ -14,9 +14,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // SourceFor returns the repository from which the missing Data.fs at the path data can be recovered without asking a

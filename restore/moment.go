@@ -5,10 +5,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/moment"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/text/moment"
 )
 
 // Moment is a point in a database's history: every transaction up to its TID, included, has happened. The zero value

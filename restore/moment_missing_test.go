@@ -10,7 +10,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )

@@ -7,8 +7,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // Moments are what a person needs to choose a moment of a repository.

@@ -12,9 +12,9 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/continuity"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )
 

@@ -15,7 +15,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/monitor"

@@ -12,7 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
 )

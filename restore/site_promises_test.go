@@ -21,7 +21,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/heal"
+	"zodbrepl/internal/health/heal"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 )

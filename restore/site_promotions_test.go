@@ -7,7 +7,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/restoretest"

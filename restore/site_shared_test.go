@@ -20,7 +20,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/transport"
 	"zodbrepl/transport/encrypted"
 )

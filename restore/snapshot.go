@@ -13,11 +13,10 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/space"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
 )
 
 // SnapshotOptions say what Snapshots recovers, and where.
@@ -153,7 +152,7 @@ func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Sn
 	unusable := func(err error) error { return unusableScratch(o.Scratch, err).Keeping("nothing was written") }
 	s := &Snapshot{Chain: r.chain[0].Stamp, Index: &filestorage.Index{}, r: r}
 	size := r.increments[len(r.increments)-1].End
-	if err := space.Require(o.Scratch, size, fmt.Sprintf("the chain %s", s.Chain)); err != nil {
+	if err := durable.RequireSpace(o.Scratch, size, fmt.Sprintf("the chain %s", s.Chain)); err != nil {
 		return unusable(err)
 	}
 	if o.Announce != nil {

@@ -14,9 +14,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/patch"
-	"zodbrepl/internal/salvage"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/zodb/patch"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // The last resort for a chain that fails verification is what repozo -R does: join the files by their names. The

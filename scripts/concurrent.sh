@@ -19,9 +19,9 @@ transport/sftp batches channels extend silent spares timeouts
 transport early limit wait TestASteadyShipmentToABucket TestBlobsAreShipped TestATargetThatHangs TestTwoShips
 	TestShipEndsWithItsContext TestManyTargets TestADamagedIncrementIsNotShipped
 incremental codecs concurrent verify verify_blobs TestABackupHasTheBlobs TestAMissingBlob TestAPackDuringABackupWith
-internal/audit parallel
-internal/catalog listing
-internal/look TestLongWalks
+internal/health/audit parallel
+internal/repo/catalog listing
+internal/browse TestLongWalks
 incremental/codec pieces TestGzipMembers TestGzipToAFullDisk TestZstdToAFullDisk TestAZstdReaderThatIsClosed
 incremental/repository named readers
 restore/monitor board growth health live preflight

@@ -15,7 +15,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/transport/encrypted"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/transport/ssh"
 )
 

@@ -13,13 +13,12 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/continuity"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/origin"
-	"zodbrepl/internal/straykey"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/transport/ssh"
 )
 
@@ -71,7 +70,7 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 		return "", err
 	}
 	if dir := LocalDir(newest.where); dir != "" && o.Promoted > 0 {
-		hadBackups := evidence.Used{Data: o.Data}.Had(evidence.OfOwn(o.Repository))
+		hadBackups := auditstate.Used{Data: o.Data}.Had(auditstate.OfOwn(o.Repository))
 		if hadBackups || newest.isOwn(newest.newest.Entry) { // fetch copies only the newest chain
 			if _, _, err := o.planLog(ctx, newest); err != nil {
 				return "", err
@@ -191,7 +190,7 @@ func readPast(ctx context.Context, o ContinueOptions, where string) (*past, erro
 	if err := mustBeMounted(ctx, target, where, o.Connect); err != nil {
 		return nil, err
 	}
-	if err := straykey.RefuseNew(ctx, target, where); err != nil {
+	if err := keyinput.RefuseStray(ctx, target, where); err != nil {
 		return nil, err
 	}
 	log := repository.ReadLog(target)
@@ -324,7 +323,7 @@ func (p *past) mayWrite(o ContinueOptions) error {
 	takeOver := fault.Run("backup", "--take-over", "--target", "TARGET")
 	var kind error
 	if p.lacks == nil && p.lost == nil {
-		kind = origin.ErrOtherMaster
+		kind = continuity.ErrOtherMaster
 	}
 	switch host := p.sight.Epochs[len(p.sight.Epochs)-1].Host; {
 	case v.Step == history.RecordHead, v.Step == history.CreateNext:

@@ -10,10 +10,10 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 )
 
 // copyLog makes the log of the repository from that of a target, in one step. A crash leaves, at the points:
@@ -82,7 +82,7 @@ func (o ContinueOptions) copyNames(ctx context.Context, from *past) error {
 // planLog is readLog, and records if the repository has lost backups of this node. That must come before the log, in
 // which they count as pruned. A host that replaces a lost one has never had them.
 func (o ContinueOptions) planLog(ctx context.Context, from *past) ([]*history.Entry, []history.Range, error) {
-	own, used := evidence.OfOwn(o.Repository), evidence.Used{Data: o.Data}
+	own, used := auditstate.OfOwn(o.Repository), auditstate.Used{Data: o.Data}
 	entries, absent, err := o.readLog(ctx, from)
 	if err != nil || from.isNewHost && used.IsNewHost(o.TakeOver) {
 		return entries, absent, err

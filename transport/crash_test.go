@@ -13,7 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // Every call to the target is once the last one of a run, and the next run must complete what it left.

@@ -10,7 +10,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/unrepaired"
+	"zodbrepl/internal/health/damagereport"
 )
 
 // knownDamage returns the damage that a command has found in the target. No shipment repairs it: a
@@ -48,26 +48,26 @@ func (s *shipment) forwardDamage(ctx context.Context) {
 	if err != nil {
 		return // the shipment reports it
 	}
-	found, unread := unrepaired.Site{Repository: s.Repository, Newest: head.Entry}.Find(ctx)
+	found, unread := damagereport.Site{Repository: s.Repository, Newest: head.Entry}.Find(ctx)
 	found = s.dropEcho(ctx, head, found)
-	summary := unrepaired.Summary(found)
+	summary := damagereport.Summary(found)
 	isKnown := s.sent != (history.Ref{}) || summary == "" && (s.isNew || s.before.Number == 0)
 	switch {
 	case unread != nil && summary != finding.DamagedObjects:
 		err = unread
 	case !isKnown || s.hint.Told[forwarded] != string(summary):
-		err = unrepaired.Forward(ctx, s.target, finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}, summary)
+		err = damagereport.Forward(ctx, s.target, finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}, summary)
 	}
 	if err == nil {
 		s.hint.SetReason(forwarded, string(summary))
 	}
-	kind := unrepaired.Elsewhere(found, s.target)
+	kind := damagereport.Elsewhere(found, s.target)
 	state := ""
 	if kind != "" {
 		state = strconv.Itoa(head.Epoch)
 	}
 	if err == nil && (!isKnown || s.hint.Told[forwardedCopies] != state) {
-		if err = unrepaired.ForwardElsewhere(ctx, s.target, head.Epoch, kind); err == nil {
+		if err = damagereport.ForwardElsewhere(ctx, s.target, head.Epoch, kind); err == nil {
 			s.hint.SetReason(forwardedCopies, state)
 		}
 	}
@@ -78,13 +78,13 @@ func (s *shipment) forwardDamage(ctx context.Context) {
 // dropEcho removes the report about a source from the repository into which this host backs up. It has come with a
 // refill from a target, and no later shipment would clear it.
 func (s *shipment) dropEcho(ctx context.Context, head history.Record, found []finding.Finding) []finding.Finding {
-	isEcho := func(f finding.Finding) bool { return f.Kind == unrepaired.DamagedElsewhere }
+	isEcho := func(f finding.Finding) bool { return f.Kind == damagereport.DamagedElsewhere }
 	if !slices.ContainsFunc(found, isEcho) {
 		return found
 	}
 	own := hints.Own(ctx, s.Repository)
 	if own.Log.Head != head.Ref() || history.Printable(own.Host) != head.Host ||
-		unrepaired.ForwardElsewhere(ctx, s.Repository, head.Epoch, "") != nil {
+		damagereport.ForwardElsewhere(ctx, s.Repository, head.Epoch, "") != nil {
 		return found
 	}
 	return slices.DeleteFunc(found, isEcho)
@@ -100,7 +100,7 @@ func (s *shipment) collectDamage(ctx context.Context, id string) {
 	if !isDue && !s.dat.full {
 		return
 	}
-	isDamaged, err := unrepaired.Collect(ctx, s.Repository, s.target, id, s.from.Line().At.Epoch)
+	isDamaged, err := damagereport.Collect(ctx, s.Repository, s.target, id, s.from.Line().At.Epoch)
 	if isDamaged || err != nil {
 		s.hint.Undamaged = time.Time{}
 	} else if time.Since(s.hint.Undamaged).Abs() >= seenEvery {

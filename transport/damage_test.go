@@ -14,8 +14,8 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/readtest"
-	"zodbrepl/internal/unrepaired"
+	"zodbrepl/internal/health/damagereport"
+	"zodbrepl/internal/testing/readtest"
 )
 
 func TestAPruneOnAnotherHostKnowsOfTheMastersDamage(t *testing.T) {
@@ -97,7 +97,7 @@ var knownInTarget = map[string]func(*testing.T, backend.Dir) func() error{
 		require.NoError(t, repository.WriteStandbyStatus(t.Context(), dir, status))
 		require.NoError(t, finding.Open(t.Context(), status.Data, nil).
 			Add(t.Context(), finding.New(finding.DamagedObjects, finding.Broad, "", errors.New("x"))))
-		require.NoError(t, new(unrepaired.Standby).Report(t.Context(), dir, status))
+		require.NoError(t, new(damagereport.Standby).Report(t.Context(), dir, status))
 		return func() error { return os.Remove(dir.Path("standby/" + status.Node)) }
 	},
 }
@@ -137,7 +137,7 @@ func TestNoFailedReadClearsTheReportOnATarget(t *testing.T) {
 			m.backup(full)
 			record(t, dir)
 			readtest.Each(1, func(f *readtest.Fault) {
-				_, _ = unrepaired.Collect(t.Context(), m.repo, f.In(dir), "id", 1)
+				_, _ = damagereport.Collect(t.Context(), m.repo, f.In(dir), "id", 1)
 				requireExpiring(t, 0, m.repo, f)
 			})
 		})
@@ -147,10 +147,10 @@ func TestNoFailedReadClearsTheReportOnATarget(t *testing.T) {
 func TestDamagePassesUpACascadeButNotRoundAChangeOfRoles(t *testing.T) {
 	near, far := backend.Dir(t.TempDir()), backend.Dir(t.TempDir())
 	knownInTarget["a failed drill"](t, far)
-	_, err := unrepaired.Collect(t.Context(), near, far, "far", 1)
+	_, err := damagereport.Collect(t.Context(), near, far, "far", 1)
 	require.NoError(t, err)
 	for epoch, want := range map[int]bool{1: true, 2: false} {
-		isDamaged, err := unrepaired.Collect(t.Context(), backend.Dir(t.TempDir()), near, "near", epoch)
+		isDamaged, err := damagereport.Collect(t.Context(), backend.Dir(t.TempDir()), near, "near", epoch)
 		require.NoError(t, err)
 		require.Equal(t, want, isDamaged)
 	}

@@ -11,14 +11,14 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/timeout"
 )
 
-func (s *shipment) evidence() evidence.Of {
-	return evidence.Of{Repository: s.Repository, Copy: s.target.String()}
+func (s *shipment) evidence() auditstate.Of {
+	return auditstate.Of{Repository: s.Repository, Copy: s.target.String()}
 }
 
 // noteChain tells the audit of the target's newest chain: before a full backup ends it, when it has begun, and after a
@@ -41,13 +41,13 @@ func (s *shipment) noteLostEnd(ctx context.Context) {
 
 // withUsed calls f with the record of the used copies, which knows whether it is this host's, also under another node
 // name. No disk may hold up a shipment.
-func (s *shipment) withUsed(ctx context.Context, f func(evidence.Used, evidence.Of) bool) (bool, error) {
+func (s *shipment) withUsed(ctx context.Context, f func(auditstate.Used, auditstate.Of) bool) (bool, error) {
 	writer, of := s.from.Epochs[len(s.from.Epochs)-1], s.evidence()
 	if writer.Path == history.Unrecorded {
 		return false, nil
 	}
 	limit := timeout.Limit{Where: backend.Dir(filepath.Dir(writer.Path)), After: 10 * time.Second}
-	return timeout.Get(ctx, limit, func() (bool, error) { return f(evidence.Used{Data: writer.Path}, of), nil }, nil)
+	return timeout.Get(ctx, limit, func() (bool, error) { return f(auditstate.Used{Data: writer.Path}, of), nil }, nil)
 }
 
 // noteUsed records that the target gets regular shipments. After a failure the next one does.
@@ -55,7 +55,7 @@ func (s *shipment) noteUsed(ctx context.Context) {
 	if s.All && !s.Configured || s.from.Epochs[len(s.from.Epochs)-1].Host != s.host {
 		return
 	}
-	_, _ = s.withUsed(ctx, func(used evidence.Used, of evidence.Of) bool { used.NoteTarget(of); return true })
+	_, _ = s.withUsed(ctx, func(used auditstate.Used, of auditstate.Of) bool { used.NoteTarget(of); return true })
 }
 
 // noteEmptied reports a target that had backups, and is about to be filled like a new one. check warns until a person
@@ -67,7 +67,7 @@ func (s *shipment) noteEmptied(ctx context.Context) (err error) {
 		return nil
 	}
 	defer func() { s.isEmptyNoted = err == nil }()
-	isUsed, unknown := s.withUsed(ctx, evidence.Used.Had)
+	isUsed, unknown := s.withUsed(ctx, auditstate.Used.Had)
 	if isUsed = isUsed || unknown != nil; !isUsed && !s.hadBackups { // it is new
 		return nil
 	}
@@ -110,7 +110,7 @@ func (s *shipment) hasLostOnlyItsLog(ctx context.Context) bool {
 
 // orEmptiedRepository adds the likely cause to the refusal of another history.
 func (s *shipment) orEmptiedRepository(ctx context.Context, refusal error) error {
-	if !evidence.OfOwn(s.Repository).WasEmptied(ctx) {
+	if !auditstate.OfOwn(s.Repository).WasEmptied(ctx) {
 		return refusal
 	}
 	return fault.New(nil, "").Because(refusal).Remedy("the repository was emptied; if a backup without targets has "+

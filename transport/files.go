@@ -16,8 +16,8 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/streams"
 )
 
 // file is a file on its way to the target.
@@ -158,7 +158,7 @@ func (s *shipment) put(ctx context.Context, f *file, alone bool) (err error) {
 		return fault.New(errUnsendable, "").Because(cmp.Or(f.check(ctx, s.Repository), err)) // that has a next step
 	}
 	defer opened.Close()
-	content, err := steady.New(opened)
+	content, err := streams.NewStableFile(opened)
 	if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/origin"
+	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/restore"
 	"zodbrepl/transport/encrypted"
 )
@@ -39,7 +39,7 @@ func (m *master) run(targets ...string) (made []string, err error) {
 		if due = Bridge(m.t.Context(), m.repo); due.Reason == "" || len(made) > 1 {
 			return made, err
 		}
-		require.ErrorIs(m.t, err, origin.ErrNeedsFull)
+		require.ErrorIs(m.t, err, continuity.ErrNeedsFull)
 		require.Equal(m.t, 6, fault.ExitCode(err))
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/transport/encrypted"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/patching"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/patchstate"
 )
 
 const (
@@ -50,7 +50,7 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 		s.hint.Seen = time.Now().UTC().Truncate(time.Second)
 	}
 	for _, p := range problems {
-		isNew := s.reported().IsNew(p.File, problem.Of(p))
+		isNew := s.reported().IsNew(p.File, fault.IdentityOf(p))
 		s.Log.Log(ctx, warnIf(isNew), "a standby status cannot be read", "target", s.where, "err", p)
 	}
 	s.res.Standbys = append(s.res.Standbys, statuses...)
@@ -64,7 +64,7 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 	isMaster := func(a repository.StandbyStatus) bool { // its status from when it was a standby
 		return a.Node == master.Node || a.Host == master.Host && a.Data == master.Path
 	}
-	patching.NoteReaders(&s.hint, patching.Obstacle(s.target, statuses, problems, isMaster))
+	patchstate.NoteReaders(&s.hint, patchstate.Obstacle(s.target, statuses, problems, isMaster))
 	for _, a := range statuses {
 		if isMaster(a) {
 			continue

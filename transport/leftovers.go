@@ -11,8 +11,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // staleAfter is the age after which no process uses a temporary file of another host.
@@ -40,14 +40,14 @@ func (s *shipment) sweep(ctx context.Context) {
 			err = s.removeDead(ctx, dir, entries)
 		}
 		if err != nil {
-			isNew := s.reported().IsNew("sweep", problem.Of(err))
+			isNew := s.reported().IsNew("sweep", fault.IdentityOf(err))
 			s.Log.Log(ctx, warnIf(isNew), "temporary files on the target could not be removed: give this "+
 				"account permission to remove them, or remove them yourself", "target", s.where, "err", err)
 			s.hint.Unswept = true
 			return
 		}
 	}
-	s.reported().IsNew("sweep", problem.ID{})
+	s.reported().IsNew("sweep", fault.Identity{})
 	s.hint.Unswept = false
 }
 

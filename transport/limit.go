@@ -8,7 +8,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/units"
 )
 
 // limited limits the bytes per second from and to a place that is no connection, such as a mount. 0: no limit.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 func TestARateIsNotExceeded(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/transport/encrypted"
 )
 

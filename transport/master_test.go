@@ -23,7 +23,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // master is a database that grows, and its repository.

@@ -7,8 +7,8 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // ErrNames is a kind of the error of a shipment that has sent every increment, but not every name of a moment.

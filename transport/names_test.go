@@ -14,7 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // Two hosts that both believe to be the master ship different increments of one name to one target, at the same time.

@@ -6,9 +6,9 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/layers"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/transport/encrypted"
 	"zodbrepl/transport/internal/segments"
 	"zodbrepl/transport/sftp"

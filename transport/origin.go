@@ -6,7 +6,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/origin"
+	"zodbrepl/internal/repo/continuity"
 )
 
 // origin returns how the target's head stands in the repository, and from which full the target continues if not with
@@ -16,7 +16,7 @@ func (s *shipment) origin(ctx context.Context, line history.Line, head history.R
 		s.hint.Warn(s.Log, "uncompared", head.Name.String(), "cannot determine whether Data.fs continues the last "+
 			"backup in the target", "target", s.where, "err", err, "next", fault.Next(err))
 	}
-	o, err := origin.Source{Repository: s.Repository, Log: s.own, Line: line, Data: s.data, Target: s.target,
+	o, err := continuity.Origin{Repository: s.Repository, Log: s.own, Line: line, Data: s.data, Target: s.target,
 		Hint: hints.Hint{Log: history.Hint{Head: s.sent}, Told: s.hint.Told}, Warn: warn}.Of(ctx, s.log, s.there)
 	if s.lacks == head.Next() || s.onlyNewest && o.Chain.Compare(head.Next()) > 0 {
 		o.Next = ""

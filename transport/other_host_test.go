@@ -10,7 +10,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/transport/ssh"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // A target may know more of the history than the repository: the outcome of an offer, or a promotion. Ship copies the

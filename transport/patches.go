@@ -14,9 +14,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/heal"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/patching"
+	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/repo/patchstate"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // wantsPatches reports whether a target gets packs as patches: by the option in its URL, or else by the setting.
@@ -41,7 +41,7 @@ func WithoutPatches(where string) string { return withoutOption(where, "patches"
 // MayPatch is incremental.BackupOptions.Patches. The targets that other jobs of this host fill count too.
 func (o ContinueOptions) MayPatch(ctx context.Context) (isWanted bool, obstacle string) {
 	o = o.withDefaults()
-	targets := patching.Remembered(ctx, o.Repository)
+	targets := patchstate.Remembered(ctx, o.Repository)
 	for _, where := range o.Targets {
 		maps.DeleteFunc(targets, func(other string, _ bool) bool { return TargetName(other) == TargetName(where) })
 		targets[where] = wantsPatches(where, o.Patches)
@@ -52,15 +52,15 @@ func (o ContinueOptions) MayPatch(ctx context.Context) (isWanted bool, obstacle 
 	host, _ := nodename.Get() // the backup has both
 	path, _ := incremental.ResolveData(o.Data)
 	isMaster := func(a repository.StandbyStatus) bool { return a.Host == host && a.Data == path }
-	obstacle = patching.Ask(ctx, o.Repository, o.Repository, isMaster)
+	obstacle = patchstate.Ask(ctx, o.Repository, o.Repository, isMaster)
 	o.Connect.Timeout = briefly
 	for _, where := range slices.Sorted(maps.Keys(targets)) {
 		if obstacle != "" {
 			break
 		} else if place, err := OpenWith(where, o.Connect); err != nil {
-			obstacle = patching.Recall(ctx, o.Repository, where, err)
+			obstacle = patchstate.Recall(ctx, o.Repository, where, err)
 		} else {
-			obstacle = patching.Ask(ctx, o.Repository, place, isMaster)
+			obstacle = patchstate.Ask(ctx, o.Repository, place, isMaster)
 			place.Close()
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/origin"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // Prepare readies a repository for a backup whose entry the targets can take, and returns the options for that backup:
@@ -164,7 +164,7 @@ func (s *shipment) askForFull(ctx context.Context, v history.Verdict) error {
 		note.Told = map[string]string{"target": TargetName(s.where)}
 		remember(ctx, s.ShipOptions, bridgeNote, note)
 	}
-	return fault.New(origin.ErrNeedsFull, "").Because(v.Error())
+	return fault.New(continuity.ErrNeedsFull, "").Because(v.Error())
 }
 
 // bridgeAgain is how long after the begin of a full backup that failed another one is tried for a target.

@@ -8,7 +8,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 )
 
 // readNews finds out whether a bucket is quiet: the hint then has its standbys, and says whether it is sound.

@@ -11,9 +11,8 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // warnOfUnlogged warns if the newest recovery point of a master's repository has no entry, so that no target gets it.
@@ -27,7 +26,7 @@ func warnOfUnlogged(ctx context.Context, o ShipOptions) (done func()) {
 	isNew := func(h *hints.Hint) bool {
 		fi, err := os.Stat(o.Repository.String())
 		return err == nil && !hints.Own(ctx, o.Repository).Tidy.Unchanged(o.Repository) &&
-			(*problem.Tracker)(&h.Told).IsNewReason("directory", fi.ModTime().UTC().String())
+			(*fault.Tracker)(&h.Told).IsNewReason("directory", fi.ModTime().UTC().String())
 	}
 	if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
 		reportUnlogged(ctx, o)

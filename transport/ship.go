@@ -14,11 +14,11 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/transport/ssh"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // inFlight is the number of bytes of a file that a target sends at most before they are acknowledged.

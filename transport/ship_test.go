@@ -22,7 +22,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 func TestShipSendsInOrderAndEachEntryBehindItsData(t *testing.T) {

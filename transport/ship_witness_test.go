@@ -15,8 +15,8 @@ import (
 	"pgregory.net/rapid"
 
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // witness checks every state of the target, before each request that follows, and records what is wrong:

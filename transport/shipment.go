@@ -14,14 +14,13 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
-	"zodbrepl/internal/legacy"
-	"zodbrepl/internal/origin"
-	"zodbrepl/internal/patching"
-	"zodbrepl/internal/problem"
-	"zodbrepl/internal/straykey"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/repo/patchstate"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // shipment is a run for one target.
@@ -101,11 +100,11 @@ func (s *shipment) ship(ctx context.Context) error {
 	s.hint, s.sent = recalled, recalled.Log.Head
 	s.hadBackups = s.sent != history.Ref{}
 	if !s.hadBackups {
-		if err := straykey.RefuseNew(ctx, s.target, s.where); err != nil {
+		if err := keyinput.RefuseStray(ctx, s.target, s.where); err != nil {
 			return err
 		}
 	}
-	patching.NoteWish(&s.hint, wantsPatches(s.where, s.Patches))
+	patchstate.NoteWish(&s.hint, wantsPatches(s.where, s.Patches))
 	s.hint.Unswept = recalled.Unswept || lock.Died()
 	// A host of the first release writes no entry when it is promoted. Only a listing of the log shows that.
 	if s.hint.Older || s.hint.Migrated && legacy.MayBeOvertaken(ctx, s.target, s.hint.Log.Head.Epoch) {
@@ -151,7 +150,7 @@ func (s *shipment) ship(ctx context.Context) error {
 }
 
 // reported returns the problems of the target that earlier runs have warned about.
-func (s *shipment) reported() *problem.Tracker { return (*problem.Tracker)(&s.hint.Told) }
+func (s *shipment) reported() *fault.Tracker { return (*fault.Tracker)(&s.hint.Told) }
 
 // warnIf returns the level for a problem. Cron mails each warning, so a known problem is only information.
 func warnIf(isNew bool) slog.Level {
@@ -254,7 +253,7 @@ func (s *shipment) finish(ctx context.Context) error {
 	s.forwardDamage(ctx)
 	s.noteSource(ctx)
 	s.noteUsed(ctx)
-	s.reported().IsNewReason(origin.Refused, "")
+	s.reported().IsNewReason(continuity.OriginRefused, "")
 	if err := s.extendLocks(ctx); err != nil {
 		return err
 	}

@@ -8,10 +8,10 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
-	"zodbrepl/internal/origin"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/legacy"
 )
 
 // maxAgain is how often a run takes the same step: another host may be faster.
@@ -156,7 +156,7 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 	if s.Anew && isOther(v) {
 		return false, s.beginAnew(ctx)
 	}
-	if err := evidence.ChangeBehind(ctx, v, s.target, s.Repository); err != nil {
+	if err := auditstate.ChangeBehind(ctx, v, s.target, s.Repository); err != nil {
 		return true, fault.New(nil, "").Because(err).Keeping("nothing was written there")
 	}
 	if v.Rule == history.WentBack && s.isSwapped(ctx) {
@@ -167,9 +167,9 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 	switch v.Rule {
 	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
 		v.Err = s.fork(ctx)
-		s.reported().IsNewReason(origin.Refused, string(v.Rule))
+		s.reported().IsNewReason(continuity.OriginRefused, string(v.Rule))
 	case history.Incomparable:
-		s.reported().IsNewReason(origin.Refused, string(v.Rule))
+		s.reported().IsNewReason(continuity.OriginRefused, string(v.Rule))
 	case history.NeedsFull:
 		return true, s.askForFull(ctx, v)
 	}

@@ -9,8 +9,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
-	"zodbrepl/internal/s3test"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func TestALargeFileIsResumedAfterAnOutageAndSentAnewAfterAConflict(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 )
 
 // mostLed is the most earlier promotions that an entry lists.

@@ -9,8 +9,8 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/origin"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // takeOver is the command backup --take-over.
@@ -56,7 +56,7 @@ func TestATakeOverIsAPromotionWithAllThatTheTargetHas(t *testing.T) {
 			m.lose()
 			m.commit()
 			_, err := Continue(t.Context(), m.continuing(dir))
-			require.ErrorIs(t, err, origin.ErrOtherMaster)
+			require.ErrorIs(t, err, continuity.ErrOtherMaster)
 			require.NoError(t, m.takeOver(t.Context(), dir))
 			m.requireRecovered(dir)
 			promoted, err := repository.ReadLog(m.repo).Read(t.Context(), history.Name{Epoch: c.epoch})

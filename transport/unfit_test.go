@@ -11,7 +11,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 func TestAnUnfitServerIsRefusedBeforeAnythingIsUploaded(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/streams"
 )
 
 // checksDuringUpload reports whether a file is verified while it is sent, and not before. A bucket shows nothing
@@ -22,7 +22,7 @@ func (s *shipment) checksDuringUpload(ctx context.Context, f *file) bool {
 }
 
 // putChecking is Put of the target, and fails with errUnsendable if the content is not that of the file.
-func (s *shipment) putChecking(ctx context.Context, f *file, content *steady.File,
+func (s *shipment) putChecking(ctx context.Context, f *file, content *streams.StableFile,
 	progress backend.Progress) (sent int64, err error) {
 	if !s.checksDuringUpload(ctx, f) {
 		if err := f.check(ctx, openedFile{s.Repository, content}); err != nil {
@@ -54,7 +54,7 @@ func (s *shipment) putChecking(ctx context.Context, f *file, content *steady.Fil
 // openedFile makes a check read the file that is being sent, even if a repair has given its name to another one.
 type openedFile struct {
 	backend.Dir
-	content *steady.File
+	content *streams.StableFile
 }
 
 func (o openedFile) Open(ctx context.Context, name string) (io.ReadCloser, error) {

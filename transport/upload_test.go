@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 )
 
 func TestALargeCorruptFileIsNotPublishedInABucket(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 )
 
 // LocalDir returns the absolute path of a local directory whose files can be used directly. It is "" for an encrypted

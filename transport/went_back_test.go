@@ -17,8 +17,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/restoretest"
 )
 

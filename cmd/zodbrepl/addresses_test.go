@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/restore/node"
 )
@@ -48,15 +49,15 @@ var tableLines = []string{
 
 // addressesOf returns the addresses, with their keys, that a command line works on.
 func addressesOf(t *testing.T, line string) string {
-	r, err := newRequest(t.Context(), strings.Fields("zodbrepl "+line), io.Discard, io.Discard)
+	r, err := app.NewRequest(t.Context(), strings.Fields("zodbrepl "+line), io.Discard, io.Discard)
 	if err == nil {
-		err = cmp.Or(r.jobs[0].unresolved, r.jobs[0].invalid)
+		err = cmp.Or(r.Jobs[0].Unresolved, r.Jobs[0].Invalid)
 	}
 	if err != nil {
 		return "error: " + err.Error()
 	}
-	o := r.jobs[0].options
-	c := o.shared()
+	o := r.Jobs[0].Options
+	c := o.Shared()
 	var targets, copies []string
 	var followed site.Address
 	switch o := o.(type) {
@@ -70,16 +71,16 @@ func addressesOf(t *testing.T, line string) string {
 		targets = o.targets
 	case *statusOptions:
 		targets = o.targets
-		followed, _, _ = c.db.Followed()
+		followed, _, _ = c.DB.Followed()
 	case *checkOptions:
 		targets = o.targets
 	case *promoteOptions:
-		followed, _, _ = c.db.Followed()
+		followed, _, _ = c.DB.Followed()
 	case *recoverOptions:
-		copies = site.Texts(c.db.OtherCopies(patience))
+		copies = site.Texts(c.DB.OtherCopies(patience))
 	}
 	var parts []string
-	for _, p := range [][2]string{{"-r", c.repository}, {"from", c.from}, {"to", strings.Join(targets, " ")},
+	for _, p := range [][2]string{{"-r", c.Repository}, {"from", c.From}, {"to", strings.Join(targets, " ")},
 		{"follows", followed.String()}, {"copies", strings.Join(copies, " ")}} {
 		if p[1] != "" {
 			parts = append(parts, p[0]+" "+p[1])

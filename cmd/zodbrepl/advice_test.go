@@ -18,14 +18,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/internal/fault"
 )
 
 // advisorOf returns the advisor of a command line.
-func advisorOf(t *testing.T, line string) advisor {
-	r, err := newRequest(t.Context(), strings.Fields("zodbrepl "+line), io.Discard, io.Discard)
+func advisorOf(t *testing.T, line string) app.Advisor {
+	r, err := app.NewRequest(t.Context(), strings.Fields("zodbrepl "+line), io.Discard, io.Discard)
 	require.NoError(t, err)
-	return r.options.advisor()
+	return r.Options.Advisor()
 }
 
 func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
@@ -101,7 +102,7 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 				c.want = c.suggested + c.want
 			}
 			a := advisorOf(t, strings.ReplaceAll(c.run, "@", dir))
-			got := fault.FromParts([][]string{{""}, words}).Map(a.complete)
+			got := fault.FromParts([][]string{{""}, words}).Map(a.Complete)
 			line, _, _ := strings.Cut(got.String(), "\n") // the others explain the placeholders
 			require.Equal(t, "zodbrepl "+c.want, strings.ReplaceAll(line, dir, "@"))
 		})
@@ -110,7 +111,7 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 
 func TestTheWordsOfANextStepDoNotDecideWhatIsCompleted(t *testing.T) {
 	for _, words := range []string{"%s", "from now on run %s and wait", "on this host: %s; there: zodbrepl backup"} {
-		err := advisorOf(t, "list -r /x").explain(fault.New(nil, "failed").Remedy(words, fault.Run("verify")))
+		err := advisorOf(t, "list -r /x").Explain(fault.New(nil, "failed").Remedy(words, fault.Run("verify")))
 		require.Equal(t, fmt.Sprintf(words, "zodbrepl verify -r /x"), fault.Next(err))
 	}
 }
@@ -168,10 +169,10 @@ func textsOfTheProgram(t *testing.T) (texts map[string]string) {
 var suggested = regexp.MustCompile(`zodbrepl ([a-z-]+)((?: +--?[a-z][a-z-]*(?: [^-\s,;:)][^\s,;)]*)?)+)`)
 
 // commandsOfTheProgram calls check with each command in the sources that has options, and with their names.
-func commandsOfTheProgram(t *testing.T, check func(where string, c *command, options []string)) {
+func commandsOfTheProgram(t *testing.T, check func(where string, c *app.Command, options []string)) {
 	for where, text := range textsOfTheProgram(t) {
 		for _, m := range suggested.FindAllStringSubmatch(strings.ReplaceAll(text, "\\\n", ""), -1) {
-			if c := findCommand(m[1]); c != nil && c.name != "repozo" {
+			if c := app.FindCommand(m[1]); c != nil && c.Name != "repozo" {
 				var options []string
 				for _, option := range regexp.MustCompile(` --?([a-z][a-z-]*)`).FindAllStringSubmatch(m[2], -1) {
 					options = append(options, option[1])
@@ -184,14 +185,14 @@ func commandsOfTheProgram(t *testing.T, check func(where string, c *command, opt
 
 // A command that names the place of its work does not read the configuration, and needs all of its options.
 func TestTheCommandsInTheTextsAreWhole(t *testing.T) {
-	commandsOfTheProgram(t, func(where string, c *command, options []string) {
+	commandsOfTheProgram(t, func(where string, c *app.Command, options []string) {
 		has := func(name string) bool { return slices.Contains(options, name) }
 		if !slices.ContainsFunc([]string{"data", "f", "repository", "r", "from"}, has) {
 			return
 		}
 		for _, f := range flagsOf(c) {
-			if f, ok := f.(needed); ok && !slices.ContainsFunc(f.Names(), has) {
-				t.Errorf("%s: zodbrepl %s %s lacks --%s", where, c.name, options, f.Name)
+			if f, ok := f.(app.Needed); ok && !slices.ContainsFunc(f.Names(), has) {
+				t.Errorf("%s: zodbrepl %s %s lacks --%s", where, c.Name, options, f.Name)
 			}
 		}
 	})
@@ -199,10 +200,10 @@ func TestTheCommandsInTheTextsAreWhole(t *testing.T) {
 
 // The options in the texts are those of their commands.
 func TestTheOptionsInTheTextsExist(t *testing.T) {
-	commandsOfTheProgram(t, func(where string, c *command, options []string) {
+	commandsOfTheProgram(t, func(where string, c *app.Command, options []string) {
 		for _, option := range options {
-			if option != "help" && findFlag(flagsOf(c), option) == nil {
-				t.Errorf("%s: %s has no option %s", where, c.name, option)
+			if option != "help" && app.FindFlag(flagsOf(c), option) == nil {
+				t.Errorf("%s: %s has no option %s", where, c.Name, option)
 			}
 		}
 	})

@@ -17,9 +17,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/evidence"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport"
 )
 
@@ -264,7 +264,7 @@ func TestACrashHidesNoEmptiedCopy(t *testing.T) {
 	})
 	isNotedFirst := func(dir string) {
 		require.NoDirExists(t, dir+"/log")
-		require.True(t, evidence.Of{Repository: "repo", Copy: backend.Dir(dir).String()}.WasEmptied(t.Context()))
+		require.True(t, auditstate.Of{Repository: "repo", Copy: backend.Dir(dir).String()}.WasEmptied(t.Context()))
 	}
 	isNotedFirst("repo")
 

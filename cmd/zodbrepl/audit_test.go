@@ -15,11 +15,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/internal/s3test"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func (s *offsite) later(d time.Duration) {
@@ -92,8 +93,8 @@ func TestVerifyOfAStandbyThatLagsFindsOnlyWhatItHasLost(t *testing.T) {
 }
 
 func TestAnIdleLiveBackupAuditsItsTargets(t *testing.T) {
-	defer func(usual time.Duration) { auditEvery = usual }(auditEvery)
-	auditEvery = 10 * time.Millisecond
+	defer func(usual time.Duration) { auditor.AuditEvery = usual }(auditor.AuditEvery)
+	auditor.AuditEvery = 10 * time.Millisecond
 	s := newOffsite(t, "bucket")
 	s.backup()
 	lost := s.stored("/blobs/../")[0]
@@ -241,8 +242,8 @@ func TestALossThatNoCopyHasCanBeGivenUpOnAnyTarget(t *testing.T) {
 }
 
 func TestAnIdleWatchAuditsItsBlobsAndTheMasterShowsIt(t *testing.T) {
-	defer func(usual time.Duration) { auditEvery = usual }(auditEvery)
-	auditEvery = 10 * time.Millisecond
+	defer func(usual time.Duration) { auditor.AuditEvery = usual }(auditor.AuditEvery)
+	auditor.AuditEvery = 10 * time.Millisecond
 	s := newOffsite(t, "directory")
 	s.backup()
 	status := s.expand("status A -r repo --target WRITE")

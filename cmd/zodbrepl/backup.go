@@ -7,22 +7,25 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/lockfile"
+	"zodbrepl/internal/sys/lockfile"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
-func backupCommand() *command {
-	return &command{
-		name:  "backup",
-		usage: "back up everything committed since the last backup",
-		text: `Reads the live Data.fs up to its last commit and writes a delta, which
+func backupCommand() *app.Command {
+	return &app.Command{
+		Name:  "backup",
+		Usage: "back up everything committed since the last backup",
+		Text: `Reads the live Data.fs up to its last commit and writes a delta, which
 continues the newest chain of the repository. It writes a full backup instead
 if there is no chain or if Data.fs was packed. Before that full backup it
 saves the transactions between the last backup and the pack, if Data.fs.old
@@ -74,30 +77,30 @@ puts back the files that one of them has lost.
 
 Run by cron, it prints nothing on success. If it writes a full backup that no
 option asked for and no pack explains, it prints a warning on standard error.`,
-		example:    "zodbrepl backup -f /srv/zeo/Data.fs -r /srv/backups --target /mnt/zodb",
-		codes:      []int{3, 4, 5, 6, 75},
-		usual:      "data repository blobs target full name live storage",
-		use:        site.Ships,
-		is:         forEach | hooked | notifies | pings | vouches | overlaps,
-		selectedBy: "blobs",
-		unchanged:  "Data.fs and the earlier backups are unchanged",
-		settings: "data repository targets:target blobs no-blobs blob-link codec level jobs nice full-every " +
+		Example:    "zodbrepl backup -f /srv/zeo/Data.fs -r /srv/backups --target /mnt/zodb",
+		Codes:      []int{3, 4, 5, 6, 75},
+		Usual:      "data repository blobs target full name live storage",
+		Use:        site.Ships,
+		Is:         app.ForEach | app.Hooked | app.Notifies | app.Pings | app.Vouches | app.Overlaps,
+		SelectedBy: "blobs",
+		Unchanged:  "Data.fs and the earlier backups are unchanged",
+		Settings: "data repository targets:target blobs no-blobs blob-link codec level jobs nice full-every " +
 			"full-above full-at master-address:require-address http max-lag increment-every increment-size " +
-			"durable-every patches prune prune-targets" + placeSettings + httpSettings,
-		unused: []unused{
-			{forHTTP, "requires --http", without("http")},
-			{"key", "requires --target: the master's own repository is never encrypted",
-				func(v *values) bool { return site.IsKey(v.text("key")) && without("target")(v) }},
+			"durable-every patches prune prune-targets" + app.PlaceSettings + app.HTTPSettings,
+		Unused: []app.Unused{
+			{Options: app.ForHTTP, Why: "requires --http", When: app.Without("http")},
+			{Options: "key", Why: "requires --target: the master's own repository is never encrypted",
+				When: func(v *app.Values) bool { return site.IsKey(v.Text("key")) && app.Without("target")(v) }},
 		},
-		listedWith: "max-lag:live",
-		options:    func() options { return &backupOptions{} },
-		run:        backupAll,
+		ListedWith: "max-lag:live",
+		Options:    func() app.Options { return &backupOptions{} },
+		Run:        backupAll,
 	}
 }
 
 type backupOptions struct {
-	common
-	blobOptions
+	app.Common
+	app.BlobOptions
 	fullOptions
 	liveOptions
 	deep, adopt, replaced   bool
@@ -108,44 +111,44 @@ type backupOptions struct {
 	prune, pruneTargets     bool
 	waitFor                 int
 	timeout                 time.Duration
-	name                    optional
+	name                    app.Optional
 	named                   repository.NamedMoment // the moment that has that name; no flag sets it
 }
 
-func (o *backupOptions) flags() []cli.Flag {
-	own := slices.Concat([]cli.Flag{o.dataFlag("the live `DATA.FS`"), o.dirFlag()}, o.fullFlags(), []cli.Flag{
-		optionalFlag(&o.name, "name", "give the recovery point a `NAME`, such as before-upgrade; prune keeps it"),
-		boolFlag(&o.deep, "deep", "first compare everything that is backed up with Data.fs, not only its end; with "+
+func (o *backupOptions) Flags() []cli.Flag {
+	own := slices.Concat([]cli.Flag{o.DataFlag("the live `DATA.FS`"), o.DirFlag()}, o.fullFlags(), []cli.Flag{
+		app.OptionalFlag(&o.name, "name", "give the recovery point a `NAME`, such as before-upgrade; prune keeps it"),
+		app.BoolFlag(&o.deep, "deep", "first compare everything that is backed up with Data.fs, not only its end; with "+
 			"--blobs, also read the blobs in the repository, and replace damaged ones"),
-		textFlag(&o.codec, "codec", "", "how increments are compressed: `CODEC` is gzip, zstd or none; repozo "+
+		app.TextFlag(&o.codec, "codec", "", "how increments are compressed: `CODEC` is gzip, zstd or none; repozo "+
 			"cannot read zstd. The default is zstd if the repository has zstd increments, else gzip"),
-		intFlag(&o.level, "level", 0, "the `LEVEL` of compression: gzip 1 (fastest) to 9 (smallest), zstd 1 to 4"),
-		o.jobsFlag(), niceFlag(&o.nice),
-		boolFlag(&o.adopt, "adopt",
+		app.IntFlag(&o.level, "level", 0, "the `LEVEL` of compression: gzip 1 (fastest) to 9 (smallest), zstd 1 to 4"),
+		o.JobsFlag(), app.NiceFlag(&o.nice),
+		app.BoolFlag(&o.adopt, "adopt",
 			"continue the history of another host or path, once: this host was renamed, or Data.fs moved"),
-		boolFlag(&o.takeOver, "take-over",
+		app.BoolFlag(&o.takeOver, "take-over",
 			"continue the history of a master that is lost, once: Data.fs was recovered, and the repository is new"),
-		boolFlag(&o.replaced, "replaced",
+		app.BoolFlag(&o.replaced, "replaced",
 			"back up a Data.fs in which backed-up transactions are missing or changed, once: it was replaced, rolled "+
 				"back or edited"),
-		listFlag(&o.requireAddress, "require-address",
+		app.ListFlag(&o.requireAddress, "require-address",
 			"refuse unless this host has the master's `ADDRESS`, an IP address or a name"),
-		listFlag(&o.targets, "target", "after the backup, send the increments to `TARGET`, as zodbrepl ship does"),
+		app.ListFlag(&o.targets, "target", "after the backup, send the increments to `TARGET`, as zodbrepl ship does"),
 		patchesFlag(&o.patches),
-		boolFlag(&o.prune, "prune", "then remove old chains as zodbrepl prune does, once a day; the retention "+
+		app.BoolFlag(&o.prune, "prune", "then remove old chains as zodbrepl prune does, once a day; the retention "+
 			"policy comes from the configuration or the environment"),
 		pruneTargetsFlag(&o.pruneTargets),
-		intFlag(&o.waitFor, "wait-for", 0, "then wait until `N` standbys have everything, as zodbrepl wait does"),
-		timeFlag(&o.timeout, "timeout", time.Minute, "with --wait-for or --name: stop waiting after `TIME`"),
-		o.jsonFlag(), o.verboseFlag(),
+		app.IntFlag(&o.waitFor, "wait-for", 0, "then wait until `N` standbys have everything, as zodbrepl wait does"),
+		app.TimeFlag(&o.timeout, "timeout", time.Minute, "with --wait-for or --name: stop waiting after `TIME`"),
+		o.JSONFlag(), o.VerboseFlag(),
 	})
-	return slices.Concat(o.withPlace(own...), o.blobFlags(&o.blobs), o.liveFlags())
+	return slices.Concat(o.WithPlace(own...), o.BlobFlags(&o.Blobs), o.liveFlags())
 }
 
-func (o *backupOptions) mode() mode { return mode{service: o.live} }
+func (o *backupOptions) Mode() app.Mode { return app.Mode{Service: o.live} }
 
 // runBackup backs up one database. turn is nil unless that is one of several.
-func runBackup(ctx context.Context, o *backupOptions, out *console, turn *fullTurn) (any, error) {
+func runBackup(ctx context.Context, o *backupOptions, out *ui.Console, turn *fullTurn) (any, error) {
 	b, err := newBackup(ctx, o, out)
 	switch {
 	case err != nil && !o.live:
@@ -162,15 +165,15 @@ func runBackup(ctx context.Context, o *backupOptions, out *console, turn *fullTu
 	case o.live:
 		return nil, asService(ctx, b.runLive(ctx))
 	}
-	defer b.audit.turn(ctx) // last, and without the locks of the backup
+	defer b.audit.Turn(ctx) // last, and without the locks of the backup
 	doc, err := b.runOnce(ctx, turn)
-	if doc.Action == "" && mayBeDamage(err) && b.audit.turn(ctx) {
+	if doc.Action == "" && auditor.MayBeDamage(err) && b.audit.Turn(ctx) {
 		doc, err = b.runOnce(ctx, turn)
 	}
 	if doc.Action == "" {
 		return nil, err
 	}
-	if doc.hasFailedToShip && mayBeDamage(err) && b.audit.turn(ctx) {
+	if doc.hasFailedToShip && auditor.MayBeDamage(err) && b.audit.Turn(ctx) {
 		doc.Ship, err = b.shipAll(ctx)
 	}
 	if err == nil && o.waitFor != 0 {
@@ -182,53 +185,53 @@ func runBackup(ctx context.Context, o *backupOptions, out *console, turn *fullTu
 // backup is a backup command whose options are checked.
 type backup struct {
 	*backupOptions
-	out  *console
+	out  *ui.Console
 	base incremental.BackupOptions // of each increment
 	to   transport.Options
 	site transport.ContinueOptions // of each increment
 
-	audit *auditor
+	audit *auditor.Runner
 }
 
-func newBackup(ctx context.Context, o *backupOptions, out *console) (*backup, error) {
-	if err := checkTargets(o.db.Targets); err != nil {
+func newBackup(ctx context.Context, o *backupOptions, out *ui.Console) (*backup, error) {
+	if err := app.CheckTargets(o.DB.Targets); err != nil {
 		return nil, err
 	}
-	repo, err := localRepository(o.db.Repository)
+	repo, err := app.LocalRepository(o.DB.Repository)
 	if err != nil {
 		return nil, err
 	}
 	if err := o.checkName(ctx); err != nil {
 		return nil, err
 	}
-	log := out.logger()
-	if err := lowerPriority(o.command, o.nice, log); err != nil {
+	log := out.Logger()
+	if err := app.LowerPriority(o.Command, o.nice, log); err != nil {
 		return nil, err
 	}
-	b := &backup{backupOptions: o, out: out, base: incremental.BackupOptions{Data: o.data, Repository: repo,
+	b := &backup{backupOptions: o, out: out, base: incremental.BackupOptions{Data: o.Data, Repository: repo,
 		Full: o.full, Deep: o.deep, Adopt: o.adopt, Replaced: o.replaced, Codec: o.codec,
-		Effort: codec.Effort{Level: o.level, Jobs: o.jobs}, Version: version, Log: log}}
+		Effort: codec.Effort{Level: o.level, Jobs: o.Jobs}, Version: version, Log: log}}
 	if b.base.Policy, err = o.policy(); err != nil {
 		return nil, err
 	}
-	st, hasState, err := node.ReadState(o.data)
+	st, hasState, err := node.ReadState(o.Data)
 	if err != nil {
 		return nil, err
 	}
-	if b.base.Blobs, err = o.blobsIn(o.blobs, st.Blobs); err != nil {
+	if b.base.Blobs, err = o.BlobsIn(o.Blobs, st.Blobs); err != nil {
 		return nil, err
 	}
 	b.base.Blobs.Deep = o.deep
-	if b.to, err = o.connect(log); err != nil {
+	if b.to, err = o.Connect(log); err != nil {
 		return nil, err
 	}
-	b.audit = &auditor{db: o.db, repo: repo, targets: o.db.Targets, blobs: b.base.Blobs.Directory, to: b.to,
-		data: o.data, isLive: o.live, retries: out.isShown() && !o.live}
+	b.audit = &auditor.Runner{DB: o.DB, Repo: repo, Targets: o.DB.Targets, Blobs: b.base.Blobs.Directory, To: b.to,
+		Data: o.Data, IsLive: o.live, Retries: out.IsShown() && !o.live}
 	if b.to.MayBegin = true; len(o.targets) > 0 {
-		b.base.Heal = b.audit.heal
+		b.base.Heal = b.audit.Heal
 	}
 	b.base.OtherCopies = b.openOtherCopies
-	b.site = asPromoted(st, transport.ContinueOptions{Repository: repo, Data: o.data, Targets: o.targets,
+	b.site = asPromoted(st, transport.ContinueOptions{Repository: repo, Data: o.Data, Targets: o.targets,
 		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver && !hasState, Patches: o.patches})
 	if err = node.RequireAddresses(ctx, o.requireAddress); err == nil && st.Role == node.Promoted {
 		err = b.succeed(ctx, st)
@@ -250,9 +253,9 @@ func (b *backup) succeed(ctx context.Context, st node.State) error {
 // openOtherCopies is incremental.BackupOptions.OtherCopies.
 func (b *backup) openOtherCopies() (copies []backend.Place) {
 	to := b.to
-	to.Timeout, to.MayBegin = shortPatience, false
-	for _, where := range b.db.OtherCopies(shortPatience) {
-		if slices.ContainsFunc(b.db.Targets, where.Is) {
+	to.Timeout, to.MayBegin = app.ShortPatience, false
+	for _, where := range b.DB.OtherCopies(app.ShortPatience) {
+		if slices.ContainsFunc(b.DB.Targets, where.Is) {
 			continue
 		}
 		if place, err := transport.OpenWith(where.String(), to); err == nil { // check reports the others
@@ -273,16 +276,16 @@ func asPromoted(st node.State, c transport.ContinueOptions) transport.ContinueOp
 // increment makes one increment, which the targets can take.
 func (b *backup) increment(ctx context.Context, o incremental.BackupOptions) (res incremental.BackupResult,
 	err error) {
-	defer func() { b.audit.backedUp(err) }()
+	defer func() { b.audit.BackedUp(err) }()
 	site := b.site
 	site.Adopt, site.Replaced, site.Log = o.Adopt, o.Replaced, o.Log
-	if err := b.db.RefuseTarget(ctx); err != nil {
+	if err := b.DB.RefuseTarget(ctx); err != nil {
 		return incremental.BackupResult{}, err
 	}
-	b.audit.prepare(ctx)
+	b.audit.Prepare(ctx)
 	o, err = transport.Prepare(ctx, site, o)
 	if err != nil {
-		return incremental.BackupResult{}, keeping(err, "nothing was backed up")
+		return incremental.BackupResult{}, app.Keeping(err, "nothing was backed up")
 	}
 	res, err = node.Backup(ctx, o)
 	if err == nil {

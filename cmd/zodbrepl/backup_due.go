@@ -7,6 +7,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
@@ -21,12 +23,12 @@ type fullOptions struct {
 
 func (o *fullOptions) fullFlags() []cli.Flag {
 	return []cli.Flag{
-		boolFlag(&o.full, "full F", "write a full backup, which starts a new chain"),
-		textFlag(&o.fullEvery, "full-every", "",
-			"write a full backup when the newest chain reaches this `AGE`: 30d, 2w, 1y6mo"+inMonths),
-		percentFlag(&o.fullAbove, "full-above",
+		app.BoolFlag(&o.full, "full F", "write a full backup, which starts a new chain"),
+		app.TextFlag(&o.fullEvery, "full-every", "",
+			"write a full backup when the newest chain reaches this `AGE`: 30d, 2w, 1y6mo"+app.InMonths),
+		app.PercentFlag(&o.fullAbove, "full-above",
 			"write a full backup when the deltas of the newest chain exceed `PERCENT` of the size of its full backup"),
-		textFlag(&o.fullAt, "full-at", "", "write a full backup that is due only at these `TIMES` of the day: "+
+		app.TextFlag(&o.fullAt, "full-at", "", "write a full backup that is due only at these `TIMES` of the day: "+
 			"02:00-05:00, in local time. One that is two days overdue is written at any time"),
 	}
 }
@@ -57,25 +59,25 @@ type fullTurn struct {
 }
 
 // backupAll backs up each database, and then makes the full backup whose turn it is.
-func backupAll(ctx context.Context, r *request) error {
+func backupAll(ctx context.Context, r *app.Request) error {
 	var turn *fullTurn
-	do := actionOf(func(ctx context.Context, o *backupOptions, out *console) (any, error) {
+	do := app.ActionOf(func(ctx context.Context, o *backupOptions, out *ui.Console) (any, error) {
 		return runBackup(ctx, o, out, turn)
 	})
-	if !r.isForSeveral() {
-		return r.forEach(ctx, do)
+	if !r.IsForSeveral() {
+		return r.ForEach(ctx, do)
 	}
-	if err := checkNames(ctx, r.jobs); err != nil {
+	if err := checkNames(ctx, r.Jobs); err != nil {
 		return err
 	}
 	turn = &fullTurn{}
-	b := newBatch(r)
-	b.run(ctx, r.jobs, do)
+	b := app.NewBatch(r)
+	b.Run(ctx, r.Jobs, do)
 	if turn.come = turn.storage != "" && ctx.Err() == nil; turn.come {
-		i := slices.IndexFunc(r.jobs, func(j job) bool { return j.storage == turn.storage })
-		b.run(ctx, r.jobs[i:i+1], do)
+		i := slices.IndexFunc(r.Jobs, func(j app.Job) bool { return j.Storage == turn.storage })
+		b.Run(ctx, r.Jobs[i:i+1], do)
 	}
-	return b.end(ctx)
+	return b.End(ctx)
 }
 
 // withDueFull runs a backup, which ships what it has made, and another one for the full that is due then.

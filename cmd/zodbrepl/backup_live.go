@@ -11,12 +11,14 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
+	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/hook"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/problem"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/notify/hook"
+	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -25,7 +27,7 @@ import (
 
 // liveOptions are those of backup --live.
 type liveOptions struct {
-	httpOptions
+	app.HTTPOptions
 	live                                 bool
 	incrementSize                        string
 	incrementEvery, durableEvery, maxLag time.Duration
@@ -33,16 +35,16 @@ type liveOptions struct {
 
 func (o *liveOptions) liveFlags() []cli.Flag {
 	return append([]cli.Flag{
-		boolFlag(&o.live, "live", "keep running, and copy each commit to the repository and the targets immediately"),
-		timeFlag(&o.incrementEvery, "increment-every", live.DefaultEvery,
+		app.BoolFlag(&o.live, "live", "keep running, and copy each commit to the repository and the targets immediately"),
+		app.TimeFlag(&o.incrementEvery, "increment-every", live.DefaultEvery,
 			"with --live: write an increment every `TIME`"),
-		textFlag(&o.incrementSize, "increment-size", "16M",
+		app.TextFlag(&o.incrementSize, "increment-size", "16M",
 			"with --live: write an increment when `SIZE` was committed since the last one"),
-		timeFlag(&o.durableEvery, "durable-every", live.DefaultDurableEvery,
+		app.TimeFlag(&o.durableEvery, "durable-every", live.DefaultDurableEvery,
 			"with --live: sync commits to the disk of each repository at most once every `TIME`; 0 syncs each commit"),
-		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
+		app.TimeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
 			"with --live: report unhealthy if commits do not reach a target for longer than `TIME`"),
-	}, o.httpFlags("",
+	}, o.HTTPFlags("",
 		"with --live: serve the status at `HOST:PORT`, as zodbrepl serve does; without HOST on the loopback "+
 			"interface only")...)
 }
@@ -62,13 +64,13 @@ func (b *backup) runLive(ctx context.Context) error {
 		return fault.New(fault.Usage, "--increment-size %s, --increment-every %s", b.incrementSize, b.incrementEvery).
 			Because(err).Remedy("give a size of up to 32MiB, and a duration such as 5m")
 	}
-	log, repo := b.out.serviceLogger(), b.base.Repository
+	log, repo := b.out.ServiceLogger(), b.base.Repository
 	observer := &monitor.Live{MaxLag: b.maxLag, Places: 1 + len(b.targets),
-		Complete: b.advisor().complete}
+		Complete: b.Advisor().Complete}
 	b.base.Log, b.base.Moved = log, observer.Moved
-	hooks := b.out.notifier.Hooks.Trail(ctx)
+	hooks := b.out.Notifier.Hooks.Trail(ctx)
 	defer hooks.End()
-	o := live.Options{Data: b.data, Repository: repo, Every: b.incrementEvery, Size: size,
+	o := live.Options{Data: b.Data, Repository: repo, Every: b.incrementEvery, Size: size,
 		DurableEvery: b.durableEvery, Blobs: b.base.Blobs, Replaced: b.replaced, Log: log, Observer: observer,
 		Backup: b.liveIncrements(ctx, hooks)}
 	for _, where := range b.targets {
@@ -84,20 +86,20 @@ func (b *backup) runLive(ctx context.Context) error {
 		return err
 	}
 	defer stop()
-	log.Info("backing up live", "data", b.data, "repository", repo)
-	before, _, err := node.ReadState(b.data)
+	log.Info("backing up live", "data", b.Data, "repository", repo)
+	before, _, err := node.ReadState(b.Data)
 	if err != nil {
 		return err
 	}
-	defer auditBeside(ctx, func(ctx context.Context) { b.audit.turn(ctx) })()
-	end := lookOutLive(ctx, b.out.notifier, observer, log)
+	defer auditor.AuditBeside(ctx, func(ctx context.Context) { b.audit.Turn(ctx) })()
+	end := daemon.LookOutLive(ctx, b.out.Notifier, observer, log)
 	if err = b.awaitNewSite(ctx, observer.Moved); err == nil {
 		err = live.Run(ctx, o)
 	}
 	end()
-	after, _, failed := node.ReadState(b.data)
+	after, _, failed := node.ReadState(b.Data)
 	if errors.Is(err, fault.Refused) && failed == nil && after.Role == node.Standby && before.Role != node.Standby {
-		log.Info("this host was the master and is a standby now: the live backup exits", "data", b.data, "next",
+		log.Info("this host was the master and is a standby now: the live backup exits", "data", b.Data, "next",
 			fault.Stepf("start %s", fault.Run("watch")))
 		return nil
 	}
@@ -106,15 +108,15 @@ func (b *backup) runLive(ctx context.Context) error {
 
 // liveShipments returns the function that ships to a target. A name that cannot be copied must not stop the commits.
 func (b *backup) liveShipments(where string) func(context.Context, bool) error {
-	var reported problem.Tracker
+	var reported fault.Tracker
 	return func(ctx context.Context, known bool) error {
 		res, err := transport.Ship(ctx, transport.ShipOptions{Repository: b.base.Repository, Targets: []string{where},
 			Connect: b.to, Log: b.to.Log, Replaced: b.replaced, Blobs: b.base.Blobs.Directory, Known: known,
-			AfterBackup: true, Patches: b.patches, BeforePlain: b.warnOfPlainText(b.db.Targets...)})
-		if b.audit.shipped(res, err); err != nil && !errors.Is(err, transport.ErrNames) {
+			AfterBackup: true, Patches: b.patches, BeforePlain: b.WarnOfPlainText(b.DB.Targets...)})
+		if b.audit.Shipped(res, err); err != nil && !errors.Is(err, transport.ErrNames) {
 			return err
 		}
-		if reported.IsNew("names", problem.Of(err)) && err != nil {
+		if reported.IsNew("names", fault.IdentityOf(err)) && err != nil {
 			b.base.Log.Warn("a name was not shipped; the next shipment retries", "target", where, "err", err, "next",
 				fault.Next(err))
 		}
@@ -139,12 +141,12 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 			o.Claim = nodename.IsConfigured() && !begun.Load()
 			res, err := b.increment(ctx, o)
 			if ctx.Err() == nil {
-				hooks.Add(hook.Spec{Name: "after", Operation: "backup", Command: b.after,
+				hooks.Add(hook.Spec{Name: "after", Operation: "backup", Command: b.After,
 					Result: backupDocument{BackupResult: res}, Err: err})
 			}
 			if err != nil {
 				if !live.IsFinal(err) { // else it is that of the command
-					countFailure(service, b.backupOptions, err)
+					app.CountFailure(service, b.backupOptions, err)
 				}
 				return err
 			}
@@ -170,7 +172,7 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 }
 
 func (b *backup) pruneLive(ctx context.Context) {
-	daily, log := dailyPrune{&b.common, b.out, b.base.Repository, b.audit}, b.base.Log
+	daily, log := dailyPrune{&b.Common, b.out, b.base.Repository, b.audit}, b.base.Log
 	if b.prune {
 		if err := daily.ofRepository(ctx); err != nil && ctx.Err() == nil {
 			log.Error("the daily prune failed", "repository", daily.repo, "err", err, "next", fault.Next(err))
@@ -188,19 +190,19 @@ func (b *backup) pruneLive(ctx context.Context) {
 // serveLive answers over HTTP as serve does for this database, with the limits of the configuration, until stop is
 // called.
 func (b *backup) serveLive(ctx context.Context, l *monitor.Live, log *slog.Logger) (stop func(), err error) {
-	if b.http == "" {
+	if b.HTTP == "" {
 		return func() {}, nil
 	}
-	o, err := resolve[*serveOptions](serveCommand(), &b.common)
+	o, err := app.Resolve[*serveOptions](serveCommand(), &b.Common)
 	if err != nil {
 		return nil, err
 	}
-	o.data, o.repository, o.blobs = b.data, b.repository, cmp.Or(b.blobs, o.blobs)
-	o.db.Settings, o.maxLag = b.db.Settings, b.maxLag
+	o.Data, o.Repository, o.Blobs = b.Data, b.Repository, cmp.Or(b.Blobs, o.Blobs)
+	o.DB.Settings, o.maxLag = b.DB.Settings, b.maxLag
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
 	board := newBoard(ctx, []observed{{&o.nodeOptions, new(timeout.Probes), b.to.Log}}, o.refresh)
 	board.Live = l
-	return board.serve(ctx, b.command, b.httpOptions, log)
+	return board.serve(ctx, b.Command, b.HTTPOptions, log)
 }

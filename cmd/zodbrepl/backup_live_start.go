@@ -7,8 +7,9 @@ import (
 	"os"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 )
 
 const (
@@ -21,12 +22,12 @@ const (
 // returns only the error of ctx: the first backup reports any other.
 func (b *backup) awaitNewSite(ctx context.Context, alive func()) error {
 	for waited := time.Duration(0); waited < newSiteLimit; waited += newSitePoll {
-		isPending, _ := interruptible(ctx, func() (bool, error) { return b.isSitePending(ctx, waited > 0), nil })
+		isPending, _ := ui.Interruptible(ctx, func() (bool, error) { return b.isSitePending(ctx, waited > 0), nil })
 		if !isPending {
 			break
 		}
 		if waited == 0 {
-			b.base.Log.Info("waiting for the server to create Data.fs", "data", b.data)
+			b.base.Log.Info("waiting for the server to create Data.fs", "data", b.Data)
 		}
 		alive()
 		_ = clock.Sleep(ctx, newSitePoll)
@@ -37,14 +38,14 @@ func (b *backup) awaitNewSite(ctx context.Context, alive func()) error {
 // isSitePending reports whether a server has yet to create Data.fs, and then its blob directory. wasPending: it was so
 // a moment ago.
 func (b *backup) isSitePending(ctx context.Context, wasPending bool) bool {
-	fi, err := os.Stat(b.data)
+	fi, err := os.Stat(b.Data)
 	isMissing := errors.Is(err, fs.ErrNotExist)
 	switch {
 	case ctx.Err() != nil:
 		return false
 	case wasPending:
-		_, blobs := os.Stat(b.blobs)
-		return isMissing || err == nil && (fi.Size() == 0 || b.blobs != "" && errors.Is(blobs, fs.ErrNotExist))
+		_, blobs := os.Stat(b.Blobs)
+		return isMissing || err == nil && (fi.Size() == 0 || b.Blobs != "" && errors.Is(blobs, fs.ErrNotExist))
 	case !isMissing:
 		return false
 	}

@@ -6,13 +6,14 @@ import (
 	"errors"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/transport/live"
 )
 
@@ -22,10 +23,10 @@ const namePause = 100 * time.Millisecond
 // checkName refuses a --name that is misspelled, or that another moment has than the last commit. It sets named if
 // that commit has the name already.
 func (o *backupOptions) checkName(ctx context.Context) error {
-	if !o.name.given || o.named.Name != "" {
+	if !o.name.Given || o.named.Name != "" {
 		return nil
 	}
-	name, err := repository.ParseMomentName(o.name.text)
+	name, err := repository.ParseMomentName(o.name.Text)
 	if err != nil {
 		return err
 	}
@@ -34,24 +35,24 @@ func (o *backupOptions) checkName(ctx context.Context) error {
 			Keeping("nothing was backed up").
 			Remedy("while the live backup runs, use %s", fault.Run("backup", "--name", name))
 	}
-	repo, err := localRepository(o.db.Repository)
+	repo, err := app.LocalRepository(o.DB.Repository)
 	if err != nil {
 		return err
 	}
 	o.named, err = repository.CheckFreeName(ctx, repo, name, func() (filestorage.TID, error) {
-		return lastOf(ctx, o.data)
+		return lastOf(ctx, o.Data)
 	})
-	return keeping(err, "nothing was backed up")
+	return app.Keeping(err, "nothing was backed up")
 }
 
 // checkNames is checkName for several databases, before the first backup: a name that one of them cannot get must not
 // be given in the others. Any other error concerns one database, and is left to its backup.
-func checkNames(ctx context.Context, jobs []job) error {
+func checkNames(ctx context.Context, jobs []app.Job) error {
 	for _, j := range jobs {
-		if j.unresolved != nil || j.invalid != nil {
+		if j.Unresolved != nil || j.Invalid != nil {
 			continue
 		}
-		if err := j.options.(*backupOptions).checkName(ctx); errors.Is(err, fault.Usage) {
+		if err := j.Options.(*backupOptions).checkName(ctx); errors.Is(err, fault.Usage) {
 			return err
 		}
 	}
@@ -62,23 +63,23 @@ func checkNames(ctx context.Context, jobs []job) error {
 // because the chain before it may be bad takes the name over.
 func (b *backup) giveName(ctx context.Context, r incremental.BackupResult) error {
 	moves := r.Action == "full" && (b.full || b.replaced || r.Unasked) && r.Damage == nil && r.LastTID == b.named.TID
-	if !b.name.given || b.named.Name != "" && !moves {
+	if !b.name.Given || b.named.Name != "" && !moves {
 		return nil
 	}
 	now, err := clock.Now()
 	host, herr := nodename.Get()
 	switch err = cmp.Or(err, herr); {
 	case r.Damage != nil: // the run fails with it
-		b.base.Log.Warn("no name was given: the backup does not have every commit intact", "moment_name", b.name.text)
+		b.base.Log.Warn("no name was given: the backup does not have every commit intact", "moment_name", b.name.Text)
 		return nil
 	case r.LastTID == 0:
-		err = fault.New(nil, "%s has no transaction", b.data).Remedy("give the name after the first commit")
+		err = fault.New(nil, "%s has no transaction", b.Data).Remedy("give the name after the first commit")
 	case err == nil:
-		b.named, err = repository.GiveName(ctx, b.base.Repository, repository.NamedMoment{Name: b.name.text,
+		b.named, err = repository.GiveName(ctx, b.base.Repository, repository.NamedMoment{Name: b.name.Text,
 			TID: r.LastTID, Lineage: r.Lineage, Epoch: r.Epoch, Host: host, Created: now})
 	}
 	if err != nil {
-		return fault.New(nil, "cannot give the name %q", b.name.text).Because(err).Keeping("everything is backed up")
+		return fault.New(nil, "cannot give the name %q", b.name.Text).Because(err).Keeping("everything is backed up")
 	}
 	return nil
 }
@@ -86,7 +87,7 @@ func (b *backup) giveName(ctx context.Context, r incremental.BackupResult) error
 // patiently calls do. With --name it calls it again while another run holds a lock, until --timeout has passed: a name
 // is given once, and no later run of cron makes up for this one.
 func (b *backup) patiently(ctx context.Context, do func() error) (err error) {
-	if !b.name.given {
+	if !b.name.Given {
 		return do()
 	}
 	stopped := clock.Poll(ctx, b.timeout, namePause, func() bool {
@@ -108,10 +109,10 @@ func (b *backup) lockOrLive(ctx context.Context) (lock *backend.Lock, err error)
 		if lock, err = live.Lock(repo); !errors.Is(err, fault.Busy) {
 			return err
 		}
-		if isLive, _ := repository.IsLive(repo); !isLive && b.name.given {
+		if isLive, _ := repository.IsLive(repo); !isLive && b.name.Given {
 			return err
 		}
-		if !b.name.given || b.full || b.deep || b.adopt || b.replaced {
+		if !b.name.Given || b.full || b.deep || b.adopt || b.replaced {
 			busy = b.liveIsRunning(err)
 		}
 		return nil
@@ -122,13 +123,13 @@ func (b *backup) lockOrLive(ctx context.Context) (lock *backend.Lock, err error)
 // nameBesideLive names a moment that the running live backup has copied, with every commit made so far. The name makes
 // that backup write an increment. A shipment has to wait for it, since it sends no journal.
 func (b *backup) nameBesideLive(ctx context.Context) (doc backupDocument, err error) {
-	tid, err := lastOf(ctx, b.data)
+	tid, err := lastOf(ctx, b.Data)
 	if err != nil {
 		return doc, err
 	}
-	saved, err := b.awaitLive(ctx, func(s live.Saved) (bool, error) { return s.Covers(ctx, b.data, tid) })
+	saved, err := b.awaitLive(ctx, func(s live.Saved) (bool, error) { return s.Covers(ctx, b.Data, tid) })
 	if err != nil {
-		return doc, keeping(err, "no name was given")
+		return doc, app.Keeping(err, "no name was given")
 	}
 	res := incremental.BackupResult{Action: "none", Lineage: saved.Lineage, Epoch: saved.Epoch,
 		Start: saved.Journal.Position, Boundary: repository.Boundary{Boundary: saved.Journal}}
@@ -143,7 +144,7 @@ func (b *backup) nameBesideLive(ctx context.Context) (doc backupDocument, err er
 		return s.Increment.LastTID >= b.named.TID || s.Increment == s.Journal && s.Increment != saved.Increment, nil
 	})
 	if err != nil {
-		return doc, keeping(err, "the name was given; the live backup ships it with its next increment")
+		return doc, app.Keeping(err, "the name was given; the live backup ships it with its next increment")
 	}
 	doc.Ship, err = b.shipAll(ctx)
 	return doc, err
@@ -153,7 +154,7 @@ func (b *backup) nameBesideLive(ctx context.Context) (doc backupDocument, err er
 func (b *backup) awaitLive(ctx context.Context, enough func(live.Saved) (bool, error)) (s live.Saved, err error) {
 	ok := false
 	stopped := clock.Poll(ctx, b.timeout, namePause, func() bool {
-		if s, err = live.ReadSaved(ctx, b.base.Repository, b.data); err == nil && s.Lineage != "" {
+		if s, err = live.ReadSaved(ctx, b.base.Repository, b.Data); err == nil && s.Lineage != "" {
 			ok, err = enough(s)
 		}
 		return ok || err != nil

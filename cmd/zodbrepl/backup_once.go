@@ -8,14 +8,16 @@ import (
 	"io"
 	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/lockfile"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/sys/lockfile"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/transport"
 )
 
@@ -30,15 +32,15 @@ func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, e
 		doc, err = b.nameBesideLive(ctx)
 	} else {
 		defer lock.Close()
-		doc, err = turn.withDueFull(b.storage, func(due incremental.DueFull) (backupDocument, error) {
+		doc, err = turn.withDueFull(b.Storage, func(due incremental.DueFull) (backupDocument, error) {
 			return b.backUpAndShip(ctx, due)
 		})
 	}
 	if doc.Action == "" {
 		return doc, err
 	}
-	err = cmp.Or(err, b.out.quietly(doc, func(w io.Writer) { doc.print(w) }))
-	daily := dailyPrune{&b.common, b.out, b.base.Repository, b.audit}
+	err = cmp.Or(err, b.out.Quietly(doc, func(w io.Writer) { doc.print(w) }))
+	daily := dailyPrune{&b.Common, b.out, b.base.Repository, b.audit}
 	if err == nil && b.prune {
 		err = daily.ofRepository(ctx)
 	}
@@ -61,13 +63,13 @@ func (b *backup) liveIsRunning(busy error) error {
 	return fault.New(nil, "a live backup is running").Because(busy).
 		Remedy("it copies every commit by itself; to wait until a standby has them: %s\n"+
 			"to back up by hand, stop it first: systemctl stop zodbrepl-live@%s",
-			fault.Run("wait", "--from", from, "-f", b.data), cmp.Or(b.storage, "NAME"))
+			fault.Run("wait", "--from", from, "-f", b.Data), cmp.Or(b.Storage, "NAME"))
 }
 
 func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (doc backupDocument, err error) {
 	o := b.base
 	var done func()
-	o.Progress, o.Blobs.Progress, done = b.out.siteProgress("backup")
+	o.Progress, o.Blobs.Progress, done = b.out.SiteProgress("backup")
 	o.Due = due
 	err = b.patiently(ctx, func() (err error) {
 		doc.BackupResult, err = b.increment(ctx, o)
@@ -98,8 +100,8 @@ func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult,
 	err = b.patiently(ctx, func() (err error) {
 		results, err = ship(ctx, b.out, transport.ShipOptions{Repository: b.base.Repository, Targets: b.targets,
 			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory, AfterBackup: true,
-			Patches: b.patches, BeforePlain: b.warnOfPlainText(b.db.Targets...)})
-		b.audit.shipped(results, err)
+			Patches: b.patches, BeforePlain: b.WarnOfPlainText(b.DB.Targets...)})
+		b.audit.Shipped(results, err)
 		return err
 	})
 	if errors.Is(err, fault.Absent) || errors.Is(err, fault.Unreachable) || errors.Is(err, fault.Usage) {
@@ -111,7 +113,7 @@ func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult,
 
 // waitForStandbys waits until enough standbys of the repository and the targets have a transaction.
 func (b *backup) waitForStandbys(ctx context.Context, tid filestorage.TID) error {
-	o := transport.WaitOptions{TID: tid, Data: b.data, Standbys: b.waitFor, Timeout: b.timeout}
+	o := transport.WaitOptions{TID: tid, Data: b.Data, Standbys: b.waitFor, Timeout: b.timeout}
 	for _, where := range append([]string{b.base.Repository.String()}, b.targets...) {
 		place, err := transport.OpenWith(where, b.to)
 		if err != nil {
@@ -121,7 +123,7 @@ func (b *backup) waitForStandbys(ctx context.Context, tid filestorage.TID) error
 		o.Places = append(o.Places, place)
 	}
 	_, err := transport.Wait(ctx, o)
-	return keeping(err, "everything is backed up")
+	return app.Keeping(err, "everything is backed up")
 }
 
 // backupDocument is the result of backup in JSON.
@@ -144,7 +146,7 @@ func (d backupDocument) print(w io.Writer) {
 		printBackup(w, d.BackupResult)
 	}
 	if d.Name != "" {
-		plain.Fprintf(w, "named %s (%s): --at %s\n", d.NamedTID, timeText(d.NamedTID.Time()),
+		plain.Fprintf(w, "named %s (%s): --at %s\n", d.NamedTID, ui.TimeText(d.NamedTID.Time()),
 			fault.Quote("name:"+d.Name))
 	}
 }
@@ -165,7 +167,7 @@ func printBackup(w io.Writer, r incremental.BackupResult) {
 		return
 	}
 	plain.Fprintf(w, "%s %s: %s up to %s (%s), %s of Data.fs in %s\n", r.Action, r.File,
-		fault.Count(r.Transactions, "transaction"), r.LastTID, timeText(r.LastTID.Time()),
+		fault.Count(r.Transactions, "transaction"), r.LastTID, ui.TimeText(r.LastTID.Time()),
 		units.Bytes(r.Position-r.Start), units.Bytes(r.StoredSize))
 	if r.BlobBytes > 0 {
 		plain.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
@@ -181,3 +183,5 @@ func printBackup(w io.Writer, r incremental.BackupResult) {
 		plain.Fprintf(w, "a full backup, because: %s\n", r.Reason)
 	}
 }
+
+func (backupDocument) LegacyName() string { return "backup" }

@@ -12,19 +12,22 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/durable"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/monitor"
 )
 
-func checkCommand() *command {
-	return &command{
-		name:  "check",
-		usage: "check backups and standbys, as a monitoring plug-in",
-		text: `Prints one line, as the plug-ins of Nagios, Icinga, Checkmk and Xymon do, and
+func checkCommand() *app.Command {
+	return &app.Command{
+		Name:  "check",
+		Usage: "check backups and standbys, as a monitoring plug-in",
+		Text: `Prints one line, as the plug-ins of Nagios, Icinga, Checkmk and Xymon do, and
 then each problem with its next step. On a master it compares Data.fs with
 its repository, with each target and with the standbys that follow them. On a
 standby it compares Data.fs with the repository that watch follows. At half
@@ -40,15 +43,15 @@ notification. In each repository it writes a small file, and removes it.
 
 With --textfile, for cron, it exits with code 0 when FILE is written,
 whatever the result is. FILE has all databases, and its name ends in .prom.`,
-		example: "zodbrepl check -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb",
-		ownCodes: "Exit codes:\n    0  OK\n    1  WARNING\n    2  CRITICAL\n" +
+		Example: "zodbrepl check -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb",
+		OwnCodes: "Exit codes:\n    0  OK\n    1  WARNING\n    2  CRITICAL\n" +
 			"    3  UNKNOWN, also when the command line is wrong",
-		usual:      "data repository target max-age preflight storage",
-		use:        site.Observes,
-		is:         forEach | plugIn,
-		selectedBy: "data repository target",
-		settings:   "data repository from targets:target blobs" + placeSettings + limitSettings,
-		options:    func() options { return &checkOptions{} },
+		Usual:      "data repository target max-age preflight storage",
+		Use:        site.Observes,
+		Is:         app.ForEach | app.PlugIn,
+		SelectedBy: "data repository target",
+		Settings:   "data repository from targets:target blobs" + app.PlaceSettings + app.LimitSettings,
+		Options:    func() app.Options { return &checkOptions{} },
 	}
 }
 
@@ -58,16 +61,16 @@ type checkOptions struct {
 	textfile  string
 }
 
-func (o *checkOptions) flags() []cli.Flag {
-	return o.withPlace(append(o.nodeFlags(),
-		boolFlag(&o.preflight, "preflight",
+func (o *checkOptions) Flags() []cli.Flag {
+	return o.WithPlace(append(o.nodeFlags(),
+		app.BoolFlag(&o.preflight, "preflight",
 			"before going live: test everything that this host will need, as the master or as a standby"),
-		textFlag(&o.textfile, "textfile", "",
+		app.TextFlag(&o.textfile, "textfile", "",
 			"write the result as metrics to `FILE`, for Prometheus' node_exporter, and print nothing"),
-		textFlag(&o.webhook, "webhook", "", "with --preflight: send a test to the webhook at `URL`"),
-		textFlag(&o.notify, "notify", "", "with --preflight: run the notification `COMMAND` with a test"),
-		textFlag(&o.ping, "ping", "", "with --preflight: send a log line to the dead man's switch at `URL`"),
-		o.jsonFlag())...)
+		app.TextFlag(&o.Webhook, "webhook", "", "with --preflight: send a test to the webhook at `URL`"),
+		app.TextFlag(&o.Notify, "notify", "", "with --preflight: run the notification `COMMAND` with a test"),
+		app.TextFlag(&o.Ping, "ping", "", "with --preflight: send a log line to the dead man's switch at `URL`"),
+		o.JSONFlag())...)
 }
 
 func (o *checkOptions) checkTextfile() error {
@@ -87,20 +90,20 @@ func (o *checkOptions) checkTextfile() error {
 // result.
 func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 	var failure bytes.Buffer
-	r, err := newRequest(ctx, args, stdout, &failure)
+	r, err := app.NewRequest(ctx, args, stdout, &failure)
 	o := &checkOptions{}
-	if given, ok := r.options.(*checkOptions); ok {
+	if given, ok := r.Options.(*checkOptions); ok {
 		if wrong := given.checkTextfile(); wrong != nil {
 			err = wrong
 		} else {
 			o = given // the text file also reports that the settings cannot be resolved
 		}
 	}
-	var results []checked
-	if err == nil && r.command != nil {
+	var results []render.Checked
+	if err == nil && r.Command != nil {
 		results, err = checkAll(ctx, r)
 	}
-	if err = r.fail(ctx, err); o.textfile != "" {
+	if err = r.Fail(ctx, err); o.textfile != "" {
 		if failed := writeTextfile(o.textfile, results, err); err == nil && failed == nil {
 			return 0
 		} else if err == nil {
@@ -116,58 +119,58 @@ func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 	for _, result := range results {
 		level = monitor.Worst(level, result.Level)
 	}
-	if len(results) > 0 && !o.json {
+	if len(results) > 0 && !o.JSON {
 		printChecked(&plain.Writer{W: stdout}, level, results)
 	}
 	return int(level)
 }
 
 // checkAll returns the results of the databases in their order, without those that have an error.
-func checkAll(ctx context.Context, r *request) (results []checked, err error) {
+func checkAll(ctx context.Context, r *app.Request) (results []render.Checked, err error) {
 	var done sync.Map // by options: several databases may be checked at the same time
-	err = each(func(ctx context.Context, o *checkOptions, out *console) error {
-		result, err := runCheck(ctx, o, out.logger())
+	err = app.Each(func(ctx context.Context, o *checkOptions, out *ui.Console) error {
+		result, err := runCheck(ctx, o, out.Logger())
 		if err != nil {
 			return err
 		}
-		if done.Store(o, result); o.json {
-			return out.report(result, nil)
+		if done.Store(o, result); o.JSON {
+			return out.Report(result, nil)
 		}
 		return nil
 	})(ctx, r)
-	for _, j := range r.jobs {
-		if result, ok := done.Load(j.options); ok {
-			results = append(results, result.(checked))
+	for _, j := range r.Jobs {
+		if result, ok := done.Load(j.Options); ok {
+			results = append(results, result.(render.Checked))
 		}
 	}
 	return results, err
 }
 
-func runCheck(ctx context.Context, o *checkOptions, log *slog.Logger) (checked, error) {
+func runCheck(ctx context.Context, o *checkOptions, log *slog.Logger) (render.Checked, error) {
 	if err := o.mustNameNode(); err != nil {
-		return checked{}, err
+		return render.Checked{}, err
 	}
 	if o.preflight {
 		return preflight(ctx, &o.nodeOptions, log)
 	}
-	if cmp.Or(o.webhook, o.notify, o.ping) != "" {
-		return checked{}, fault.New(fault.Usage, "check: --webhook, --notify and --ping need --preflight").
+	if cmp.Or(o.Webhook, o.Notify, o.Ping) != "" {
+		return render.Checked{}, fault.New(fault.Usage, "check: --webhook, --notify and --ping need --preflight").
 			Remedy("check itself sends no notifications; give these options to backup or watch")
 	}
 	return observed{nodeOptions: &o.nodeOptions, log: log}.read(ctx)
 }
 
 // writeTextfile writes the metrics of all databases. If the check itself has failed, they are followed by its level.
-func writeTextfile(path string, results []checked, checkErr error) error {
+func writeTextfile(path string, results []render.Checked, checkErr error) error {
 	now, err := clock.Now()
 	if err != nil {
 		return err
 	}
 	m := monitor.Metrics{}
 	for _, r := range results {
-		m.SetVerdict(r.label, r.Verdict, now)
-		if r.status != nil {
-			m.SetStatus(r.label, *r.status, r.Verdict)
+		m.SetVerdict(r.Label, r.Verdict, now)
+		if r.Status != nil {
+			m.SetStatus(r.Label, *r.Status, r.Verdict)
 		}
 	}
 	if checkErr != nil {
@@ -196,7 +199,7 @@ func withoutBars(text string) string {
 }
 
 // printChecked writes the output of a plug-in: a line with the gravest problem and the measures, then the problems.
-func printChecked(w io.Writer, level monitor.Level, all []checked) {
+func printChecked(w io.Writer, level monitor.Level, all []render.Checked) {
 	text := func(s string) string { return withoutBars(plain.Line(s)) }
 	var summary, measures, details []string
 	for _, r := range all {
@@ -215,14 +218,14 @@ func printChecked(w io.Writer, level monitor.Level, all []checked) {
 			m.Label = prefix + m.Label
 			measures = append(measures, m.String())
 		}
-		if r.status != nil {
-			for _, c := range r.status.Copies {
+		if r.Status != nil {
+			for _, c := range r.Status.Copies {
 				measures = append(measures, c.Sizes(prefix)...)
 			}
 		}
 		for _, f := range r.Findings {
 			details = append(details, fmt.Sprintf("%s%s - %s", name, f.Level, text(f.Text)))
-			for _, line := range nextLines(f.Next) {
+			for _, line := range ui.NextLines(f.Next) {
 				details = append(details, text("  next: "+line))
 			}
 		}

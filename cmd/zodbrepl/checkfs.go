@@ -12,23 +12,26 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/browse"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/look"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/transport"
 )
 
-func checkFSCommand() *command {
-	return &command{
-		name:  "check-fs",
-		usage: "check the structure and the objects of a Data.fs",
-		text: `Reads every header and applies the rules of ZODB's fstest and more: lengths,
+func checkFSCommand() *app.Command {
+	return &app.Command{
+		Name:  "check-fs",
+		Usage: "check the structure and the objects of a Data.fs",
+		Text: `Reads every header and applies the rules of ZODB's fstest and more: lengths,
 positions, the order of the tids, and back pointers, which must lead to
 records of the same object. It prints the first error with its offset and
 tid, and a summary.
@@ -49,57 +52,57 @@ error is recorded beside Data.fs as a finding, which check reports.
 A pack by ZODB can change the current data of an object if two undos were
 made in one transaction and a later undo goes back to it. check-fs lists such
 objects, and the earliest pack time that is safe. This is not an error.`,
-		example:  "zodbrepl check-fs -f /srv/zeo/Data.fs",
-		codes:    []int{4},
-		usual:    "data objects blobs repository json",
-		use:      site.Examines,
-		is:       portable,
-		settings: "data repository blobs" + placeSettings,
-		unused:   []unused{{"blobs", "requires --objects", func(v *values) bool { return !v.isOn("objects") }}},
-		options:  func() options { return &checkFSOptions{} },
-		run:      each(runCheckFS),
+		Example:  "zodbrepl check-fs -f /srv/zeo/Data.fs",
+		Codes:    []int{4},
+		Usual:    "data objects blobs repository json",
+		Use:      site.Examines,
+		Is:       app.Portable,
+		Settings: "data repository blobs" + app.PlaceSettings,
+		Unused:   []app.Unused{{Options: "blobs", Why: "requires --objects", When: func(v *app.Values) bool { return !v.IsOn("objects") }}},
+		Options:  func() app.Options { return &checkFSOptions{} },
+		Run:      app.Each(runCheckFS),
 	}
 }
 
 type checkFSOptions struct {
-	common
+	app.Common
 	objects bool
 }
 
-func (o *checkFSOptions) flags() []cli.Flag {
-	return o.withPlace(o.dataFlag("the `DATA.FS` to check"),
-		boolFlag(&o.objects, "objects", "also examine the pickle and the references of every object"),
-		textFlag(&o.blobs, "blobs", "", "with --objects, look for the file of every blob in the blob directory `DIR`"),
-		textFlag(&o.repository, "repository r", "",
+func (o *checkFSOptions) Flags() []cli.Flag {
+	return o.WithPlace(o.DataFlag("the `DATA.FS` to check"),
+		app.BoolFlag(&o.objects, "objects", "also examine the pickle and the references of every object"),
+		app.TextFlag(&o.Blobs, "blobs", "", "with --objects, look for the file of every blob in the blob directory `DIR`"),
+		app.TextFlag(&o.Repository, "repository r", "",
 			"the `REPOSITORY` with the backups of DATA.FS; it is read only for damaged objects"),
-		o.jsonFlag())
+		o.JSONFlag())
 }
 
 // checkFSDocument is the result of check-fs in JSON.
 type checkFSDocument struct {
 	filestorage.FileReport
 	ObjectCheck *objects.Report `json:"object_check,omitempty"`
-	Places      []look.Place    `json:"damaged_objects,omitempty"`
+	Places      []browse.Place  `json:"damaged_objects,omitempty"`
 }
 
-func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
-	if o.repository != "" { // it is opened only if there is damage
-		if err := transport.CheckTarget(o.repository); err != nil {
+func runCheckFS(ctx context.Context, o *checkFSOptions, out *ui.Console) error {
+	if o.Repository != "" { // it is opened only if there is damage
+		if err := transport.CheckTarget(o.Repository); err != nil {
 			return err
 		}
 	}
-	f, closer, err := filestorage.Open(o.data)
+	f, closer, err := filestorage.Open(o.Data)
 	if err != nil {
 		return o.failed(ctx, out, err)
 	}
 	defer closer.Close()
-	data, err := filepath.EvalSymlinks(o.data)
+	data, err := filepath.EvalSymlinks(o.Data)
 	if err != nil {
 		return o.failed(ctx, out, err)
 	}
-	defer o.examination().begin(ctx, &o.common)()
+	defer o.examination().begin(ctx, &o.Common)()
 	record := finding.Open(ctx, data, nil)
-	tell, done := out.progress("check-fs")
+	tell, done := out.Progress("check-fs")
 	var doc checkFSDocument
 	var index *filestorage.Index
 	if o.objects {
@@ -113,10 +116,10 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 	if err != nil && !errors.Is(err, fault.Corrupt) {
 		err = o.failed(ctx, out, err)
 	}
-	if err = unreadable(o.data, o.advise(err)); repository.StampOf(filepath.Base(data)) != "" {
+	if err = unreadable(o.Data, o.advise(err)); repository.StampOf(filepath.Base(data)) != "" {
 		record = nil // verify answers for an increment
 	} else {
-		record.SettleCheck(ctx, out.logger(), data, doc.FileReport, err)
+		record.SettleCheck(ctx, out.Logger(), data, doc.FileReport, err)
 	}
 	var damaged damagedObjects
 	if doc.IsDamaged() {
@@ -135,19 +138,19 @@ func runCheckFS(ctx context.Context, o *checkFSOptions, out *console) error {
 			doc.OK, doc.Problem, err = false, cmp.Or(doc.Problem, problem.Error()), cmp.Or(err, problem)
 		}
 	}
-	doc.Places = damaged.places(ctx, o.newProgress(out), data, nil)
-	return cmp.Or(err, out.report(doc, func(w io.Writer) {
-		printHealth(w, doc.FileReport, isTerminal(out.stdout))
+	doc.Places = damaged.places(ctx, o.NewProgress(out), data, nil)
+	return cmp.Or(err, out.Report(doc, func(w io.Writer) {
+		printHealth(w, doc.FileReport, ui.IsTerminal(out.Stdout))
 		printObjects(w, doc.ObjectCheck)
 		printPlaces(w, doc.Places)
 	}))
 }
 
 func (o *checkFSOptions) examination() examination {
-	e := o.ofData(finding.UnfinishedCheckFS, finding.Thorough)
+	e := examinationOfData(&o.Common, finding.UnfinishedCheckFS, finding.Thorough)
 	if o.objects {
 		e.kind = finding.UnfinishedObjectCheck
-		if _, err := os.Stat(o.blobs); errors.Is(err, os.ErrNotExist) { // none is given, or it is mistyped
+		if _, err := os.Stat(o.Blobs); errors.Is(err, os.ErrNotExist) { // none is given, or it is mistyped
 			e.depth = finding.Broad
 		}
 	}
@@ -155,10 +158,10 @@ func (o *checkFSOptions) examination() examination {
 }
 
 // failed records an error that has kept the check from a result, and returns it with its next step.
-func (o *checkFSOptions) failed(ctx context.Context, out *console, err error) error {
-	err = unreadable(o.data, o.advise(err))
-	if o.examination().failed(ctx, out.logger(), err); o.isBadSector(err) {
-		o.ofData(finding.DamagedData, finding.Broad).failed(ctx, out.logger(), err)
+func (o *checkFSOptions) failed(ctx context.Context, out *ui.Console, err error) error {
+	err = unreadable(o.Data, o.advise(err))
+	if o.examination().failed(ctx, out.Logger(), err); o.isBadSector(err) {
+		examinationOfData(&o.Common, finding.DamagedData, finding.Broad).failed(ctx, out.Logger(), err)
 	}
 	return err
 }
@@ -166,16 +169,16 @@ func (o *checkFSOptions) failed(ctx context.Context, out *console, err error) er
 // isBadSector reports whether the disk could not read a part of the file.
 func (o *checkFSOptions) isBadSector(err error) bool {
 	at, ok := errors.AsType[*os.PathError](err)
-	return ok && at.Op == "read" && errors.Is(at, syscall.EIO) && site.IsSamePath(at.Path, o.data)
+	return ok && at.Op == "read" && errors.Is(at, syscall.EIO) && site.IsSamePath(at.Path, o.Data)
 }
 
 // repair returns the command that restores damaged bytes of the file from its backups.
 func (o *checkFSOptions) repair() fault.Command {
-	return fault.Run("repair", "-f", site.Absolute(o.data), "-r", o.backups())
+	return fault.Run("repair", "-f", site.Absolute(o.Data), "-r", o.backups())
 }
 
 // backups returns the repository for a next step, which may be typed in another directory.
-func (o *checkFSOptions) backups() string { return cmp.Or(site.Absolute(o.repository), "REPOSITORY") }
+func (o *checkFSOptions) backups() string { return cmp.Or(site.Absolute(o.Repository), "REPOSITORY") }
 
 // advise adds the next step to an error about damage that has none.
 func (o *checkFSOptions) advise(err error) error {
@@ -191,7 +194,7 @@ func (o *checkFSOptions) advise(err error) error {
 		return fault.New(nil, "").Because(err).
 			Remedy("if the file is backed up, stop its server and restore the damaged bytes: %s\n"+
 				"to list the transactions after the damage, use %s", o.repair(),
-				fault.Run("inspect", "--tail", site.Absolute(o.data)))
+				fault.Run("inspect", "--tail", site.Absolute(o.Data)))
 	}
 	return err
 }
@@ -217,13 +220,13 @@ func printHealth(w io.Writer, h filestorage.FileReport, isTerminal bool) {
 		fault.Count(h.Records, "record"), fault.Count(h.BackPointers, "back pointer"),
 		fault.Count(h.Deletions, "deletion"), fault.Count(h.Objects, "object"))
 	if h.Transactions > 0 {
-		plain.Fprintf(w, "from %s (%s)\nto   %s (%s)\n", h.FirstTID, timeText(h.FirstTID.Time()), h.LastTID,
-			timeText(h.LastTID.Time()))
+		plain.Fprintf(w, "from %s (%s)\nto   %s (%s)\n", h.FirstTID, ui.TimeText(h.FirstTID.Time()), h.LastTID,
+			ui.TimeText(h.LastTID.Time()))
 	}
 	if isTerminal && h.Tail == filestorage.TailTorn.String() {
 		plain.Fprintf(w, "then %d more bytes, which a server truncates when it opens the file\n", h.InFlight)
 	} else {
-		printTail(w, h.End, h.InFlight, h.Tail, h.TailReason)
+		render.PrintTail(w, h.End, h.InFlight, h.Tail, h.TailReason)
 	}
 	if h.Magic == "FS21" {
 		fmt.Fprintln(w, "warning: written by Python 2; ZODB 6 and later do not open it")
@@ -242,7 +245,9 @@ func printHealth(w io.Writer, h filestorage.FileReport, isTerminal bool) {
 			break
 		}
 		plain.Fprintf(w, "note: a pack to a time before %s changes oid %s (transaction %s): it has the data of "+
-			"transaction %s, and would have that of %s; pack to a later time\n", tidTimeText(p.Before), p.OID, p.TID,
+			"transaction %s, and would have that of %s; pack to a later time\n", ui.TIDTimeText(p.Before), p.OID, p.TID,
 			revisionText(p.DataTID), revisionText(p.Packed))
 	}
 }
+
+func (checkFSDocument) LegacyName() string { return "check-fs" }

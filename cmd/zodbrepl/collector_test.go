@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/daemon"
 )
 
 // percent returns what the collector is set to.
@@ -19,17 +21,17 @@ func percent() int {
 }
 
 func TestLittleMemoryInUseGivesNoRoomForMuchGarbage(t *testing.T) {
-	for _, used := range []int{0, 1 << 20, 4 << 20, 20 << 20, roomyHeap, 200 << 20} {
-		percent := percentFor(used)
+	for _, used := range []int{0, 1 << 20, 4 << 20, 20 << 20, daemon.RoomyHeap, 200 << 20} {
+		percent := daemon.PercentFor(used)
 		grows := max(used+used*percent/100, 4<<20*percent/100) // the runtime's rule
-		require.LessOrEqual(t, grows, max(roomyHeap, used+used/4), "%d bytes in use", used)
-		require.Greater(t, grows, roomyHeap*9/10)
+		require.LessOrEqual(t, grows, max(daemon.RoomyHeap, used+used/4), "%d bytes in use", used)
+		require.Greater(t, grows, daemon.RoomyHeap*9/10)
 	}
 }
 
 func TestGarbageDoesNotTakeACommandOverItsLimit(t *testing.T) {
 	for _, used := range []int{50 << 20, 56 << 20, 62 << 20} {
-		require.LessOrEqual(t, used+used*percentFor(used)/100, tightHeap, "%d bytes in use", used)
+		require.LessOrEqual(t, used+used*daemon.PercentFor(used)/100, daemon.TightHeap, "%d bytes in use", used)
 	}
 }
 
@@ -47,20 +49,20 @@ func TestTheCollectorStartsLateAndIsTightWhenMuchIsInUse(t *testing.T) {
 	}
 	debug.FreeOSMemory() // so that no collection is under way, and the limit starts none
 	debug.SetMemoryLimit(math.MaxInt64)
-	collectLater()
-	require.Equal(t, startPercent, percent())
+	daemon.CollectLater()
+	require.Equal(t, daemon.StartPercent, percent())
 	limit := func() int64 { return debug.SetMemoryLimit(-1) }
-	require.EqualValues(t, roomyLimit, limit(), "it holds if the percentage is set late")
+	require.EqualValues(t, daemon.RoomyLimit, limit(), "it holds if the percentage is set late")
 	collected := func(ok func(percent int) bool) func() bool {
 		return func() bool {
 			runtime.GC()
 			return ok(percent())
 		}
 	}
-	until(t, "little is in use", collected(func(p int) bool { return p != startPercent && p > gcPercent }))
-	require.Less(t, limit(), int64(2*roomyLimit))
-	much := make([]byte, roomyHeap)
-	until(t, "much is in use", collected(func(p int) bool { return p == gcPercent }))
-	require.Greater(t, limit(), int64(2*roomyLimit), "a large index is not collected over and over")
+	until(t, "little is in use", collected(func(p int) bool { return p != daemon.StartPercent && p > daemon.GcPercent }))
+	require.Less(t, limit(), int64(2*daemon.RoomyLimit))
+	much := make([]byte, daemon.RoomyHeap)
+	until(t, "much is in use", collected(func(p int) bool { return p == daemon.GcPercent }))
+	require.Greater(t, limit(), int64(2*daemon.RoomyLimit), "a large index is not collected over and over")
 	runtime.KeepAlive(much)
 }

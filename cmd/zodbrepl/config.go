@@ -12,19 +12,21 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/plain"
 )
 
 //go:embed zodbrepl.yaml
 var exampleConfig string
 
-func configCommand() *command {
-	return &command{
-		name:      "config",
-		usage:     "check or show the configuration file, or print an example",
-		arguments: []string{"check|show|example"},
-		text: `The configuration file lists the databases of this host, and for each of them
+func configCommand() *app.Command {
+	return &app.Command{
+		Name:      "config",
+		Usage:     "check or show the configuration file, or print an example",
+		Arguments: []string{"check|show|example"},
+		Text: `The configuration file lists the databases of this host, and for each of them
 the options that do not change from run to run. With it, "zodbrepl backup"
 backs up all databases, and --storage selects one of them. Without it, or
 with --data, --repository or --from, a command uses only its own options.
@@ -34,17 +36,17 @@ are valid but probably unintended. show prints each effective value with its
 line number, or with the environment variable that sets it. example prints a
 file with every setting. Without a file, check and show use the database of
 ZODBREPL_DATA, ZODBREPL_REPOSITORY and the other environment variables.`,
-		example: "zodbrepl config check",
-		usual:   "config json",
-		is:      portable,
-		options: func() options { return &configOptions{} },
-		run:     each(runConfig),
+		Example: "zodbrepl config check",
+		Usual:   "config json",
+		Is:      app.Portable,
+		Options: func() app.Options { return &configOptions{} },
+		Run:     app.Each(runConfig),
 	}
 }
 
-type configOptions struct{ common }
+type configOptions struct{ app.Common }
 
-func (o *configOptions) flags() []cli.Flag { return []cli.Flag{o.configFlag(), o.jsonFlag()} }
+func (o *configOptions) Flags() []cli.Flag { return []cli.Flag{o.ConfigFlag(), o.JSONFlag()} }
 
 // configDocument is the result of config in JSON.
 type configDocument struct {
@@ -64,16 +66,16 @@ type storageSetting struct {
 	Variable string `json:"variable,omitempty"`
 }
 
-func runConfig(ctx context.Context, o *configOptions, out *console) error {
-	what := o.arguments[0]
+func runConfig(ctx context.Context, o *configOptions, out *ui.Console) error {
+	what := o.Arguments[0]
 	if what == "example" {
-		return out.report(configDocument{Config: defaultConfig, Example: exampleConfig},
+		return out.Report(configDocument{Config: app.DefaultConfig, Example: exampleConfig},
 			func(w io.Writer) { fmt.Fprint(w, exampleConfig) })
 	}
 	if what != "check" && what != "show" {
 		return fault.New(fault.Usage, "config %s: expected check, show or example", what)
 	}
-	file, err := interruptible(ctx, o.readEffective)
+	file, err := ui.Interruptible(ctx, o.readEffective)
 	if err != nil {
 		return err
 	}
@@ -83,16 +85,16 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 		if err := file.checkUsable(); err != nil {
 			return err
 		}
-		doc.Warnings = misspeltVariables()
+		doc.Warnings = app.MisspeltVariables()
 		for _, odd := range file.oddities(ctx) {
-			if doc.Warnings = append(doc.Warnings, odd.text); odd.wrong {
+			if doc.Warnings = append(doc.Warnings, odd.Text); odd.Wrong {
 				wrong = fault.New(fault.Usage, "%s: two databases share a repository or target", file.Path).
 					Remedy("give every database a repository and targets of its own")
 			}
 		}
 	}
 	doc.Settings = file.shown()
-	return cmp.Or(wrong, out.report(doc, func(w io.Writer) {
+	return cmp.Or(wrong, out.Report(doc, func(w io.Writer) {
 		if what == "show" {
 			t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 			fmt.Fprintln(t, "DATABASE\tSETTING\tLINE\tVALUE")
@@ -119,10 +121,10 @@ func runConfig(ctx context.Context, o *configOptions, out *console) error {
 			fault.Count(len(file.Storages), "database"), found)
 		if len(file.Storages) > 0 {
 			check := fault.Run("check", "--preflight")
-			if path := o.advisor().config; path != "" {
+			if path := o.Advisor().Config; path != "" {
 				check = check.With("--config", path)
 			}
-			printNext(w, "  ", "before going live, run "+check.String()+" on each host")
+			ui.PrintNext(w, "  ", "before going live, run "+check.String()+" on each host")
 		}
 	}))
 }

@@ -3,15 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"strings"
 
-	"zodbrepl/internal/config"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/config"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 )
 
 // effective is the configuration in which the environment overrides the file. Its Path is "" if the environment alone
@@ -19,43 +19,38 @@ import (
 type effective struct {
 	config.File
 	written   config.File
-	variables map[string]variable
+	variables map[string]app.Variable
 }
 
 func (o *configOptions) readEffective() (e effective, err error) {
-	if e.variables, err = readEnvironment(); err != nil {
+	if e.variables, err = app.ReadEnvironment(); err != nil {
 		return e, err
 	}
-	e.written, err = readConfig(cmp.Or(o.config, defaultConfig))
+	e.written, err = app.ReadConfig(cmp.Or(o.ConfigPath, app.DefaultConfig))
 	e.Path = e.written.Path
 	storages := e.written.Storages
-	if only, ok := environmentDatabase(); ok && (err == nil && len(storages) == 0 || o.hasNoFile(err)) {
+	if only, ok := app.EnvironmentDatabase(); ok && (err == nil && len(storages) == 0 || o.HasNoFile(err)) {
 		e.Path, storages, err = "", []config.Storage{only}, nil
 	}
 	for _, s := range storages {
 		s.Settings = maps.Clone(s.Settings)
 		for name, v := range e.variables {
-			s.Settings[name] = config.Setting{Values: v.values, Line: s.Settings[name].Line}
+			s.Settings[name] = config.Setting{Values: v.Values, Line: s.Settings[name].Line}
 		}
 		e.Storages = append(e.Storages, s)
 	}
 	return e, err
 }
 
-// hasNoFile reports whether an error says that the configuration file is missing, and nobody has named one.
-func (c *common) hasNoFile(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) && (c.config == "" || !c.given["config"])
-}
-
 // shown returns the settings of each database, without secrets.
 func (e effective) shown() (all []storageSetting) {
 	for _, storage := range e.Storages {
-		for _, s := range settings {
-			value, v := storage.Settings[s.name], e.variables[s.name]
-			shown := storageSetting{Storage: storage.Name, Setting: s.name, Line: value.Line, Variable: v.name}
+		for _, s := range app.Settings {
+			value, v := storage.Settings[s.Name], e.variables[s.Name]
+			shown := storageSetting{Storage: storage.Name, Setting: s.Name, Line: value.Line, Variable: v.Name}
 			for _, text := range value.Values {
-				if v.file != "" {
-					text = hiddenValue
+				if v.File != "" {
+					text = app.HiddenValue
 				}
 				shown.Values = append(shown.Values, plain.WithoutPassword(text))
 			}
@@ -68,7 +63,7 @@ func (e effective) shown() (all []storageSetting) {
 }
 
 // oddities returns those of the file, or of the database of the environment.
-func (e effective) oddities(ctx context.Context) []oddity {
+func (e effective) oddities(ctx context.Context) []app.Oddity {
 	file := e.File
 	if e.Path != "" { // data, repository and from in the environment turn the file off
 		file = e.written
@@ -76,20 +71,20 @@ func (e effective) oddities(ctx context.Context) []oddity {
 		for _, s := range e.written.Storages {
 			if v, ok := e.variables["targets"]; ok {
 				s.Settings = maps.Clone(s.Settings)
-				s.Settings["targets"] = config.Setting{Values: v.values}
+				s.Settings["targets"] = config.Setting{Values: v.Values}
 			}
 			file.Storages = append(file.Storages, s)
 		}
 	}
-	all := oddities(ctx, file)
+	all := app.Oddities(ctx, file)
 	for i, odd := range all {
-		if v := e.variables[odd.setting]; v.file != "" {
-			all[i].text = fmt.Sprintf("%s: the value is probably a mistake; to see it and the reason, give it in %s",
-				v.name, strings.TrimSuffix(v.name, fileSuffix))
+		if v := e.variables[odd.Setting]; v.File != "" {
+			all[i].Text = fmt.Sprintf("%s: the value is probably a mistake; to see it and the reason, give it in %s",
+				v.Name, strings.TrimSuffix(v.Name, app.FileSuffix))
 		}
 	}
 	if e.written.Path != e.Path {
-		all = append(all, oddity{text: e.written.Path + " has no database, so none of its settings is used"})
+		all = append(all, app.Oddity{Text: e.written.Path + " has no database, so none of its settings is used"})
 	}
 	return all
 }
@@ -105,11 +100,11 @@ func spelledOut(shown []storageSetting) (notes []string) {
 	for _, s := range shown {
 		for _, value := range s.Values {
 			switch {
-			case hasWord(ageSettings, s.Setting):
+			case app.HasWord(app.AgeSettings, s.Setting):
 				note(s.Setting, value, units.SpellAge(value))
-			case hasWord(durationSettings, s.Setting):
+			case app.HasWord(app.DurationSettings, s.Setting):
 				note(s.Setting, value, units.SpellDuration(value))
-			case hasWord("repository from targets", s.Setting) && strings.Contains(value, "://"):
+			case app.HasWord("repository from targets", s.Setting) && strings.Contains(value, "://"):
 				_, query, _ := strings.Cut(value, "?")
 				for option := range strings.SplitSeq(query, "&") {
 					if name, text, _ := strings.Cut(option, "="); name == "keep-within" {
@@ -122,4 +117,31 @@ func spelledOut(shown []storageSetting) (notes []string) {
 		}
 	}
 	return notes
+}
+
+// checkUsable returns an error if a command would refuse the settings of a database.
+func (e effective) checkUsable() error {
+	trials := map[*app.Command]*app.Values{}
+	for _, s := range app.Settings {
+		if v, ok := e.variables[s.Name]; ok {
+			if err := cmp.Or(s.Validate(trials, v.Values), s.Usable(v.Values)); err != nil {
+				return v.Invalid(err)
+			}
+		}
+	}
+	for _, storage := range e.Storages {
+		for _, s := range app.Settings {
+			if err := s.Usable(storage.Settings[s.Name].Values); err != nil {
+				return app.WithExample(app.Misplaced(e.Path, s, storage.Settings[s.Name], err))
+			}
+		}
+		if name, err := app.Conflict(storage); err != nil {
+			err = fault.New(nil, "in the database %s", storage.Name).Because(err)
+			if v, ok := e.variables[name]; ok {
+				return v.Invalid(err)
+			}
+			return app.WithExample(app.Misplaced(e.Path, app.Setting{Name: name}, storage.Settings[name], err))
+		}
+	}
+	return nil
 }

@@ -11,7 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // stopWhenRunning is the output of a service, and ends it at its first step after the checks of its options.
@@ -30,17 +31,17 @@ func (s *stopWhenRunning) Write(p []byte) (int, error) {
 func TestNoCommandRefusesAValueThatTheCheckAccepts(t *testing.T) {
 	lines := map[string]string{"backup": "backup", "watch": "watch", "serve": "serve", "prune": "prune",
 		"promote": "promote", "verify": "verify", "drill": "drill"}
-	for _, s := range settings {
+	for _, s := range app.Settings {
 		// Commands are any text, a name in master-address would be looked up, and the others name the site itself.
-		_, kind := usageOf(s.flag())
-		if kind == "COMMAND" || hasWord("data repository from", s.name) {
+		_, kind := app.UsageOf(flagOfSetting(s))
+		if kind == "COMMAND" || app.HasWord("data repository from", s.Name) {
 			continue
 		}
 		candidates := []string{"0", "-2", "99999", "-1s", "0d", "99G", "true", "x/"}
-		if s.name == "master-address" {
+		if s.Name == "master-address" {
 			candidates = []string{"0", "x/"}
 		}
-		t.Run(s.name, func(t *testing.T) {
+		t.Run(s.Name, func(t *testing.T) {
 			dir := t.TempDir()
 			t.Chdir(dir)
 			t.Setenv("SITE", dir)
@@ -52,33 +53,33 @@ func TestNoCommandRefusesAValueThatTheCheckAccepts(t *testing.T) {
 			for _, value := range candidates {
 				file := "nice: none\nserve-http: 0\nscratch: ${SITE}\nkeep: {last: 1, daily: 1}\n" +
 					"data: ${SITE}/Data.fs\nrepository: ${SITE}/repo\nfrom: ${SITE}/repo\n" +
-					"storages: {main: {" + s.name + ": " + value + "}}"
+					"storages: {main: {" + s.Name + ": " + value + "}}"
 				require.NoError(t, os.WriteFile("z", []byte(file), 0o600))
 				var checked bytes.Buffer
 				if run([]string{"zodbrepl", "config", "check"}, &checked, &checked) != 0 {
-					require.Contains(t, checked.String(), s.name)
+					require.Contains(t, checked.String(), s.Name)
 					continue
 				}
-				if s.isPath() && strings.Contains(checked.String(), "no such file") {
+				if s.IsPath() && strings.Contains(checked.String(), "no such file") {
 					continue
 				}
 				left := testkit.Size(1, len(lines))
-				for _, command := range s.commands() {
+				for _, command := range commandsOfSetting(s) {
 					if lines[command] == "" || left == 0 {
 						continue
 					}
 					left--
 					args := strings.Fields("zodbrepl " + lines[command])
-					isLive := command == "backup" && findFlag(new(liveOptions).liveFlags(), s.option(command)) != nil
+					isLive := command == "backup" && app.FindFlag(new(liveOptions).liveFlags(), optionOfSetting(s, command)) != nil
 					if isLive {
 						args = append(args, "--live")
 					}
-					if isLive || hasWord("watch promote", command) { // without data, no work outlasts the stop
+					if isLive || app.HasWord("watch promote", command) { // without data, no work outlasts the stop
 						args = append(args, "--storage=main", "--data", filepath.Join(dir, "none", "Data.fs"))
 					}
 					ctx, stop := context.WithCancel(t.Context())
 					out := &stopWhenRunning{stop: stop}
-					if !isLive && !hasWord("watch serve", command) {
+					if !isLive && !app.HasWord("watch serve", command) {
 						out.stop = func() {}
 					}
 					code := reviewed(ctx, args, out, out)
@@ -104,7 +105,7 @@ func TestSettingsThatExcludeEachOtherFailTheCheckAlone(t *testing.T) {
 		var out bytes.Buffer
 		require.Equal(t, 2, run(strings.Fields("zodbrepl config --config z check"), &out, &out), settings)
 		require.Contains(t, out.String(), want)
-		_, err := readConfig("z")
+		_, err := app.ReadConfig("z")
 		require.NoError(t, err, "the other commands keep working")
 	}
 }

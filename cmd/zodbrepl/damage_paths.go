@@ -9,17 +9,19 @@ import (
 	"os"
 	"sync"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/look"
+	"zodbrepl/internal/browse"
 )
 
 // damagedObjects gathers those that a command meets, from any goroutine.
 type damagedObjects struct {
 	mu sync.Mutex
-	look.Damage
+	browse.Damage
 }
 
 func (d *damagedObjects) add(oid filestorage.OID) {
@@ -40,9 +42,9 @@ func (d *damagedObjects) addReported(r *scrub.Report, data string, err error) {
 
 // places finds their paths in a Data.fs, or without one in a repository, which may be nil. A failure costs only the
 // paths: the damage is recorded and reported all the same.
-func (d *damagedObjects) places(ctx context.Context, p *stepProgress, data string, repo backend.Source) []look.Place {
-	r := p.request()
-	if isRegularFile(data) {
+func (d *damagedObjects) places(ctx context.Context, p *ui.StepProgress, data string, repo backend.Source) []browse.Place {
+	r := p.Request()
+	if app.IsRegularFile(data) {
 		r.Data = data
 	} else {
 		r.Repository, r.Scratch = repo, cmp.Or(os.Getenv("TMPDIR"), defaultScratch)
@@ -52,17 +54,17 @@ func (d *damagedObjects) places(ctx context.Context, p *stepProgress, data strin
 	}
 	log := r.Log
 	r.Log, r.Tell = nil, func(line string) { log.Info("looking for the paths of the damaged objects", "reason", line) }
-	places, err := look.Places(ctx, r, d.Damage)
-	if p.end(); err != nil {
+	places, err := browse.Places(ctx, r, d.Damage)
+	if p.End(); err != nil {
 		log.Info("the paths of the damaged objects are not known", "err", err)
 	}
 	return places
 }
 
-func printPlaces(w io.Writer, places []look.Place) {
+func printPlaces(w io.Writer, places []browse.Place) {
 	var lines []string
 	for _, p := range places {
 		lines = append(lines, fmt.Sprintf("oid %s is %s", p.OID, p))
 	}
-	printSome(w, "affected:", lines, int64(len(lines)))
+	ui.PrintSome(w, "affected:", lines, int64(len(lines)))
 }

@@ -11,22 +11,24 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/diff"
 )
 
 // diffCount is the default of -n.
 const diffCount = 50
 
-func diffCommand() *command {
-	return &command{
-		name:      "diff",
-		usage:     "compare two copies of a database",
-		arguments: []string{"A", "[B]"},
-		text: `A and B are each a Data.fs, a file that rejoin has saved
+func diffCommand() *app.Command {
+	return &app.Command{
+		Name:      "diff",
+		Usage:     "compare two copies of a database",
+		Arguments: []string{"A", "[B]"},
+		Text: `A and B are each a Data.fs, a file that rejoin has saved
 (DATA.FS.diverged-TID), or a repository (a directory, or an sftp:// or
 s3:// URL), of which the newest chain is compared. B defaults to
 the Data.fs of the configured database (--storage).
@@ -43,35 +45,35 @@ those that the pack may have removed.
 
 The exit code is 1 if the two differ, even if only a pack made them differ.
 If they cannot be compared, the exit code is neither 0 nor 1.`,
-		example: "zodbrepl diff /srv/zeo/Data.fs.diverged-040d0bfa00000000 /srv/zeo/Data.fs",
-		codes:   []int{4, 6},
-		usual:   "count json",
-		is:      portable,
-		options: func() options { return &diffOptions{} },
-		run:     each(runDiff),
+		Example: "zodbrepl diff /srv/zeo/Data.fs.diverged-040d0bfa00000000 /srv/zeo/Data.fs",
+		Codes:   []int{4, 6},
+		Usual:   "count json",
+		Is:      app.Portable,
+		Options: func() app.Options { return &diffOptions{} },
+		Run:     app.Each(runDiff),
 	}
 }
 
 type diffOptions struct {
-	common
+	app.Common
 	count uint64
 }
 
-func (o *diffOptions) flags() []cli.Flag {
-	return o.withPlace(
-		textFlag(&o.data, "data f", "", "compare A with `DATA.FS`; the same as B"),
+func (o *diffOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		app.TextFlag(&o.Data, "data f", "", "compare A with `DATA.FS`; the same as B"),
 		&cli.Uint64Flag{Destination: &o.count, Name: "count", Aliases: []string{"n"}, Value: diffCount,
 			Usage: "show at most `N` transactions of each side, and N objects; 0 means all"},
-		boolFlag(&o.json, "json",
+		app.BoolFlag(&o.JSON, "json",
 			"print a JSON object on each line: the transactions, the objects, then one of type \"summary\""),
-		o.storageFlag(), o.configFlag(),
+		o.StorageFlag(), o.ConfigFlag(),
 	)
 }
 
-func (o *diffOptions) complete(line commandLine) error { return o.completeArguments(line) }
+func (o *diffOptions) Complete(line app.CommandLine) error { return o.CompleteArguments(line) }
 
-func runDiff(ctx context.Context, o *diffOptions, out *console) error {
-	d := &comparison{options: o, log: out.logger(), out: bufio.NewWriter(out.resultWriter()), limit: int64(o.count),
+func runDiff(ctx context.Context, o *diffOptions, out *ui.Console) error {
+	d := &comparison{options: o, log: out.Logger(), out: bufio.NewWriter(out.ResultWriter()), limit: int64(o.count),
 		shown: map[string]int64{}}
 	res, err := d.run(ctx)
 	if err == nil {
@@ -81,7 +83,7 @@ func runDiff(ctx context.Context, o *diffOptions, out *console) error {
 		return incomparable(err)
 	}
 	if !res.Same {
-		return &shownError{errors.New("the two differ")}
+		return app.AsShown(errors.New("the two differ"))
 	}
 	return nil
 }
@@ -122,7 +124,7 @@ type comparison struct {
 func (d *comparison) run(ctx context.Context) (res diff.Result, err error) {
 	var sides [2]*diff.Side
 	for i := range sides {
-		if sides[i], err = d.open(ctx, d.options.arguments[i]); err != nil {
+		if sides[i], err = d.open(ctx, d.options.Arguments[i]); err != nil {
 			return res, err
 		}
 		defer sides[i].Close()
@@ -137,7 +139,7 @@ func (d *comparison) open(ctx context.Context, where string) (*diff.Side, error)
 	if !a.IsURL && (err != nil || !fi.IsDir()) {
 		return diff.OpenFileSide(ctx, where)
 	}
-	source, err := d.options.open(d.options.db.AsSource(a).String(), d.log)
+	source, err := d.options.Open(d.options.DB.AsSource(a).String(), d.log)
 	if err != nil {
 		return nil, err
 	}
@@ -159,8 +161,8 @@ func (d *comparison) full(kind string) bool {
 var signs = map[string]string{"a": "<", "b": ">", "both": "<>"}
 
 func (d *comparison) transaction(t diff.OnlyTransaction) error {
-	if d.options.json {
-		return printLine(d.out, transactionLine{"transaction", t})
+	if d.options.JSON {
+		return ui.PrintLine(d.out, transactionLine{"transaction", t})
 	}
 	if d.full(t.Side) {
 		return nil
@@ -177,8 +179,8 @@ func unsure(yes bool) string {
 }
 
 func (d *comparison) object(o diff.ChangedObject) error {
-	if d.options.json {
-		return printLine(d.out, objectLine{"object", o})
+	if d.options.JSON {
+		return ui.PrintLine(d.out, objectLine{"object", o})
 	}
 	if d.full("object") {
 		return nil
@@ -203,8 +205,8 @@ func revision(tid filestorage.TID, deleted bool) string {
 }
 
 func (d *comparison) end(r diff.Result) error {
-	if d.options.json {
-		return printLine(d.out, summaryLine{"summary", r})
+	if d.options.JSON {
+		return ui.PrintLine(d.out, summaryLine{"summary", r})
 	}
 	w := d.out
 	for _, s := range []struct {
@@ -234,10 +236,10 @@ func (d *comparison) end(r diff.Result) error {
 		return nil
 	case r.Common.LastTID != 0 && r.Common.LastTID == r.LastCommon:
 		plain.Fprintf(w, "common: up to transaction %s (%s), position %d\n", r.Common.LastTID,
-			tidTimeText(r.Common.LastTID), r.Common.Position)
+			ui.TIDTimeText(r.Common.LastTID), r.Common.Position)
 	case r.LastCommon != 0:
 		plain.Fprintf(w, "common: no position, because of a pack; the last common transaction is %s (%s)\n",
-			r.LastCommon, timeText(r.LastCommon.Time()))
+			r.LastCommon, ui.TimeText(r.LastCommon.Time()))
 	default:
 		fmt.Fprintln(w, "common: no transaction")
 	}
@@ -268,7 +270,7 @@ func printSide(w io.Writer, name string, s diff.SideResult) {
 	if s.Epoch > 0 {
 		plain.Fprintf(w, ", epoch %d", s.Epoch)
 	}
-	plain.Fprintf(w, "), up to transaction %s (%s), position %d", s.Last.LastTID, tidTimeText(s.Last.LastTID),
+	plain.Fprintf(w, "), up to transaction %s (%s), position %d", s.Last.LastTID, ui.TIDTimeText(s.Last.LastTID),
 		s.Last.Position)
 	if s.InFlight > 0 {
 		plain.Fprintf(w, ", then %d bytes in flight", s.InFlight)
@@ -291,3 +293,9 @@ func printPacked(w io.Writer, name string, s, other diff.SideResult, packed int6
 	}
 	fmt.Fprintln(w)
 }
+
+func (transactionLine) LegacyName() string { return "diff transaction" }
+
+func (objectLine) LegacyName() string { return "diff object" }
+
+func (summaryLine) LegacyName() string { return "diff summary" }

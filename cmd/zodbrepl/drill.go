@@ -8,20 +8,22 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore"
 )
 
-func drillCommand() *command {
-	return &command{
-		name:  "drill",
-		usage: "test a repository with a trial recovery",
-		text: `Recovers the newest recovery point with its blobs, and then a random earlier
+func drillCommand() *app.Command {
+	return &app.Command{
+		Name:  "drill",
+		Usage: "test a repository with a trial recovery",
+		Text: `Recovers the newest recovery point with its blobs, and then a random earlier
 one. It checks every blob, the structure of the Data.fs and its index, and
 compares the Data.fs with the log and with the standbys that follow the
 repository. It examines every object as check-fs --objects does; with
@@ -38,77 +40,77 @@ cannot run is a WARNING of check until another one has a result.
 
 Run it by cron, for instance once a week. It prints nothing on success. It
 first removes the files that a killed run has left in DIR.`,
-		example:   "zodbrepl drill -r /var/backups/zodb --scratch /srv/scratch",
-		codes:     []int{4, 5, 6, 75},
-		usual:     "repository scratch python verbose storage",
-		use:       site.Examines | site.Decrypts,
-		is:        forEach | notifies | pings | vouches | readsOne,
-		unchanged: "every backup is unchanged",
-		grace:     3, // it removes what it has recovered
-		settings:  "repository no-blobs jobs nice scratch python" + placeSettings,
-		options:   func() options { return &drillOptions{} },
-		run:       each(runDrill),
+		Example:   "zodbrepl drill -r /var/backups/zodb --scratch /srv/scratch",
+		Codes:     []int{4, 5, 6, 75},
+		Usual:     "repository scratch python verbose storage",
+		Use:       site.Examines | site.Decrypts,
+		Is:        app.ForEach | app.Notifies | app.Pings | app.Vouches | app.ReadsOne,
+		Unchanged: "every backup is unchanged",
+		Grace:     3, // it removes what it has recovered
+		Settings:  "repository no-blobs jobs nice scratch python" + app.PlaceSettings,
+		Options:   func() app.Options { return &drillOptions{} },
+		Run:       app.Each(runDrill),
 	}
 }
 
 type drillOptions struct {
-	common
+	app.Common
 	scratch, python, nice     string
 	noBlobs, skipMissingBlobs bool
 	acceptDangling            bool
 }
 
-func (o *drillOptions) flags() []cli.Flag {
-	return o.withPlace(
-		o.repositoryFlag(),
-		textFlag(&o.scratch, "scratch", "/var/tmp",
+func (o *drillOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		o.RepositoryFlag(),
+		app.TextFlag(&o.scratch, "scratch", "/var/tmp",
 			"recover to a new directory in `DIR`, which needs free space for the database and its blobs"),
-		textFlag(&o.python, "python", "",
+		app.TextFlag(&o.python, "python", "",
 			"also open the Data.fs with ZODB, using the site's `PYTHON`, and unpickle every object"),
-		boolFlag(&o.acceptDangling, "accept-dangling",
+		app.BoolFlag(&o.acceptDangling, "accept-dangling",
 			"only count the references to missing objects that this drill finds, now and in later drills"),
-		boolFlag(&o.noBlobs, "no-blobs", "do not recover blobs: another tool backs them up"),
-		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
+		app.BoolFlag(&o.noBlobs, "no-blobs", "do not recover blobs: another tool backs them up"),
+		app.BoolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
 			"skip blobs that are missing from the repository, and count them"),
-		o.jobsFlag(), niceFlag(&o.nice), o.jsonFlag(), o.verboseFlag(),
+		o.JobsFlag(), app.NiceFlag(&o.nice), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
-func runDrill(ctx context.Context, o *drillOptions, out *console) error {
-	place, err := o.open(o.repository, out.logger())
+func runDrill(ctx context.Context, o *drillOptions, out *ui.Console) error {
+	place, err := o.Open(o.Repository, out.Logger())
 	if err != nil {
 		return err
 	}
 	defer place.Close()
-	trial := o.ofRepository(finding.UnfinishedDrill, finding.Thorough, place)
-	defer trial.begin(ctx, &o.common)()
-	if err := lowerPriority(o.command, o.nice, out.logger()); err != nil {
-		trial.failed(ctx, out.logger(), err)
+	trial := examinationOfRepository(&o.Common, finding.UnfinishedDrill, finding.Thorough, place)
+	defer trial.begin(ctx, &o.Common)()
+	if err := app.LowerPriority(o.Command, o.nice, out.Logger()); err != nil {
+		trial.failed(ctx, out.Logger(), err)
 		return err
 	}
-	tell, tellBlobs, done := out.siteProgress("drill")
+	tell, tellBlobs, done := out.SiteProgress("drill")
 	drill := restore.DrillOptions{Place: place, Scratch: o.scratch, Python: o.python, AcceptDangling: o.acceptDangling}
-	drill.CompleteCommand = o.advisor().complete
-	drill.Jobs, drill.Log, drill.Progress = o.jobs, out.logger(), tell
+	drill.CompleteCommand = o.Advisor().Complete
+	drill.Jobs, drill.Log, drill.Progress = o.Jobs, out.Logger(), tell
 	drill.Blobs = restore.BlobOptions{None: o.noBlobs, SkipMissing: o.skipMissingBlobs,
 		Progress: tellBlobs}
 	res, err := restore.Drill(ctx, drill)
 	done()
 	if err == nil || res.Problem != "" {
-		trial.finished(ctx, out.logger())
+		trial.finished(ctx, out.Logger())
 	} else {
-		trial.failed(ctx, out.logger(), err)
+		trial.failed(ctx, out.Logger(), err)
 	}
 	if !res.OK && res.Problem == "" {
 		return err // it proves nothing
 	}
-	return cmp.Or(err, out.quietly(res, func(w io.Writer) { printDrill(w, res) }))
+	return cmp.Or(err, out.Quietly(res, func(w io.Writer) { printDrill(w, res) }))
 }
 
 func printDrill(w io.Writer, d repository.Drill) {
 	for _, m := range d.Moments {
 		plain.Fprintf(w, "recovered transaction %s (%s) in %s: %s, %s, %s, %s (%s)\n", m.LastTID,
-			tidTimeText(m.LastTID), units.Seconds(m.Seconds), units.Bytes(m.Position),
+			ui.TIDTimeText(m.LastTID), units.Seconds(m.Seconds), units.Bytes(m.Position),
 			fault.Count(m.Transactions, "transaction"), fault.Count(m.Objects, "object"),
 			fault.Count(m.Blobs, "blob"), units.Bytes(m.BlobBytes))
 		if m.LackingBlobs > 0 {

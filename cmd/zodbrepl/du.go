@@ -10,26 +10,28 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/graph"
-	"zodbrepl/internal/look"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 )
 
-func duCommand() *command {
-	return lookCommand(&command{
-		name:  "du",
-		usage: "show what takes the space, and what a pack would free",
-		text: `Lists the largest folders and items, classes or users, with their blobs. It
+func duCommand() *app.Command {
+	return lookCommand(&app.Command{
+		Name:  "du",
+		Usage: "show what takes the space, and what a pack would free",
+		Text: `Lists the largest folders and items, classes or users, with their blobs. It
 separates current data from what a pack would free: old revisions, and the
 garbage that deleted objects have become. It reads the whole database.
 
 --since counts only what was written after a moment, and so shows what grew.`,
-		example: "zodbrepl du /Plone --since '1 week ago' -f /srv/zeo/Data.fs",
-		usual:   "repository data by since top",
-		options: func() options { return &duOptions{} },
-		run:     each(runDu),
+		Example: "zodbrepl du /Plone --since '1 week ago' -f /srv/zeo/Data.fs",
+		Usual:   "repository data by since top",
+		Options: func() app.Options { return &duOptions{} },
+		Run:     app.Each(runDu),
 	})
 }
 
@@ -41,43 +43,43 @@ type duOptions struct {
 
 const maxTop = 10_000
 
-func (o *duOptions) flags() []cli.Flag {
+func (o *duOptions) Flags() []cli.Flag {
 	return o.objectFlags(
-		choiceFlag(&o.by, "by", []string{look.ByPath, look.ByClass, look.ByUser},
+		app.ChoiceFlag(&o.by, "by", []string{browse.ByPath, browse.ByClass, browse.ByUser},
 			"the `GROUP` of a row: path, class or user; by default path"),
-		o.sinceFlag("count only what was written"), intFlag(&o.top, "top", 20, "list the `N` largest groups"))
+		o.sinceFlag("count only what was written"), app.IntFlag(&o.top, "top", 20, "list the `N` largest groups"))
 }
 
-func runDu(ctx context.Context, o *duOptions, out *console) error {
+func runDu(ctx context.Context, o *duOptions, out *ui.Console) error {
 	if o.top < 1 || o.top > maxTop {
 		return fault.New(fault.Usage, "du: --top %d: give 1 to %d", o.top, maxTop)
 	}
-	var u look.Usage
-	err := o.look(ctx, o.newProgress(out), false, func(r look.Request) (err error) {
-		u, err = look.Measure(ctx, r, cmp.Or(o.by, look.ByPath), o.top)
+	var u browse.Usage
+	err := o.look(ctx, o.NewProgress(out), false, func(r browse.Request) (err error) {
+		u, err = browse.Measure(ctx, r, cmp.Or(o.by, browse.ByPath), o.top)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return out.answer(u, &u.Answer, func(w io.Writer, t *table) { printUsage(w, t, u) })
+	return out.Answer(u, &u.Answer, func(w io.Writer, t *ui.Table) { printUsage(w, t, u) })
 }
 
-func printUsage(w io.Writer, t *table, u look.Usage) {
+func printUsage(w io.Writer, t *ui.Table, u browse.Usage) {
 	if u.Since != 0 {
-		plain.Fprintf(w, "written since %s:\n", localTime(u.Since.Time().Add(time.Microsecond)))
+		plain.Fprintf(w, "written since %s:\n", ui.LocalTime(u.Since.Time().Add(time.Microsecond)))
 	}
-	t.isRight, t.keepsLast = []int{0, 1, 2, 3}, true
-	t.add("SIZE", "# CURRENT", "= OLD", ". GARBAGE", "", strings.ToUpper(u.By))
-	row := func(s look.Space, name string) {
-		t.add(units.Bytes(s.Size), units.Bytes(s.Current), units.Bytes(s.Old), units.Bytes(s.Garbage),
+	t.IsRight, t.KeepsLast = []int{0, 1, 2, 3}, true
+	t.Add("SIZE", "# CURRENT", "= OLD", ". GARBAGE", "", strings.ToUpper(u.By))
+	row := func(s browse.Space, name string) {
+		t.Add(units.Bytes(s.Size), units.Bytes(s.Current), units.Bytes(s.Old), units.Bytes(s.Garbage),
 			spaceBar(s, u.Total.Size), name)
 	}
 	row(u.Total, "(total)")
 	for _, g := range u.Groups {
 		row(g, graph.Typable(g.Name))
 	}
-	if t.flush(); u.GroupCount > len(u.Groups) {
+	if t.Flush(); u.GroupCount > len(u.Groups) {
 		plain.Fprintf(w, "and %d more; --top lists more\n", u.GroupCount-len(u.Groups))
 	}
 	plain.Fprintf(w, "\n%s in Data.fs, %s in blobs", units.Bytes(u.Total.Size-u.Total.Blobs),
@@ -89,7 +91,7 @@ func printUsage(w io.Writer, t *table, u look.Usage) {
 }
 
 // spaceBar draws a space as its share of a total.
-func spaceBar(s look.Space, total int64) (bar string) {
+func spaceBar(s browse.Space, total int64) (bar string) {
 	const width = 12
 	for i, upTo := range []int64{s.Current, s.Current + s.Old, s.Size} {
 		bar += strings.Repeat("#=."[i:i+1], int((upTo*width+total/2)/max(total, 1))-len(bar))

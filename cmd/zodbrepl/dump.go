@@ -9,18 +9,20 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/graph"
-	"zodbrepl/internal/look"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 )
 
-func dumpCommand() *command {
-	return lookCommand(&command{
-		name:  "dump",
-		usage: "write a file, an image or the text of a page as itself",
-		text: `Writes the file, the image or the text of an item, byte for byte. A folder
+func dumpCommand() *app.Command {
+	return lookCommand(&app.Command{
+		Name:  "dump",
+		Usage: "write a file, an image or the text of a page as itself",
+		Text: `Writes the file, the image or the text of an item, byte for byte. A folder
 becomes a directory of such files. dump knows Plone's and Zope's types; for
 any other it lists the fields, of which --field selects one. To put an object
 back into the site, use export.
@@ -28,60 +30,60 @@ back into the site, use export.
 It verifies the content with the hashes of the backups, and says so if they
 have none. It never replaces a file. Without --at it searches the chains and
 the targets for the last state of an item that was deleted.`,
-		example:   "zodbrepl dump /Plone/docs/contract.pdf -o old.pdf -r /var/backups/zodb",
-		usual:     "repository data at output",
-		unchanged: "no existing file was changed",
-		options:   func() options { return &dumpOptions{} },
-		run:       each(runDump),
+		Example:   "zodbrepl dump /Plone/docs/contract.pdf -o old.pdf -r /var/backups/zodb",
+		Usual:     "repository data at output",
+		Unchanged: "no existing file was changed",
+		Options:   func() app.Options { return &dumpOptions{} },
+		Run:       app.Each(runDump),
 	})
 }
 
 type dumpOptions struct {
 	objectOptions
-	look.DumpOptions
+	browse.DumpOptions
 }
 
-func (o *dumpOptions) flags() []cli.Flag {
+func (o *dumpOptions) Flags() []cli.Flag {
 	return o.objectFlags(
-		textFlag(&o.Output, "output o", "",
+		app.TextFlag(&o.Output, "output o", "",
 			"the `NAME` of the new file or directory, a directory to put it into, or - for standard output"),
-		textFlag(&o.Field, "field", "", "write the field `NAME` of the item, or else of each item in the folder"))
+		app.TextFlag(&o.Field, "field", "", "write the field `NAME` of the item, or else of each item in the folder"))
 }
 
-func runDump(ctx context.Context, o *dumpOptions, out *console) (err error) {
+func runDump(ctx context.Context, o *dumpOptions, out *ui.Console) (err error) {
 	switch {
-	case o.path+o.oid+cmp.Or(o.arguments...) == "":
+	case o.path+o.oid+cmp.Or(o.Arguments...) == "":
 		return fault.New(fault.Usage, "dump: PATH or --oid is required").
 			Remedy("name the item, for example /Plone/docs/contract.pdf; zodbrepl ls lists the names")
-	case o.Output == "" || o.Output == "-" && out.json:
+	case o.Output == "" || o.Output == "-" && out.JSON:
 		return fault.New(fault.Usage, "dump: --output must name a file or a directory").
 			Remedy("give -o NAME, or -o . for the name that the item has")
-	case strings.HasSuffix(o.Output, "/") && !isDirectory(o.Output):
+	case strings.HasSuffix(o.Output, "/") && !app.IsDirectory(o.Output):
 		return fault.New(fault.Usage, "dump: the directory %s does not exist", o.Output).
 			Remedy("create it, or give a new name without the slash")
 	case o.Output != "-":
-		if o.Output, err = cleanPath(o.Output); err != nil {
+		if o.Output, err = app.CleanPath(o.Output); err != nil {
 			return fault.New(fault.Usage, "dump: --output").Because(err)
 		}
-	case isTerminal(out.stdout):
-		o.Output, o.Stdout = "", out.resultWriter()
+	case ui.IsTerminal(out.Stdout):
+		o.Output, o.Stdout = "", out.ResultWriter()
 	default:
-		o.Output, o.Stdout = "", out.stdout
+		o.Output, o.Stdout = "", out.Stdout
 	}
-	var res look.Dumped
-	err = o.look(ctx, o.newProgress(out), true, func(r look.Request) (err error) {
-		res, err = look.Dump(ctx, r, o.DumpOptions)
+	var res browse.Dumped
+	err = o.look(ctx, o.NewProgress(out), true, func(r browse.Request) (err error) {
+		res, err = browse.Dump(ctx, r, o.DumpOptions)
 		return err
 	})
 	if err != nil {
 		return err
 	} else if o.Output == "" {
-		out = &console{stdout: out.stderr}
+		out = &ui.Console{Stdout: out.Stderr}
 	}
-	return out.answer(res, &res.Answer, func(w io.Writer, _ *table) { printDump(w, res) })
+	return out.Answer(res, &res.Answer, func(w io.Writer, _ *ui.Table) { printDump(w, res) })
 }
 
-func printDump(w io.Writer, r look.Dumped) {
+func printDump(w io.Writer, r browse.Dumped) {
 	what := "a directory with " + fault.Count(r.Files, "file")
 	if r.Field != "" {
 		what = strings.TrimSuffix("the field "+r.Field+", "+r.MediaType, ", ")

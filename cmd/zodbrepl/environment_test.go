@@ -9,24 +9,25 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/config"
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/config"
 )
 
 func TestEverySettingCanComeFromAFile(t *testing.T) {
 	t.Chdir(t.TempDir())
-	example, err := config.Parse("example", []byte(fullExample()), settingNames())
+	example, err := config.Parse("example", []byte(fullExample()), app.SettingNames())
 	require.NoError(t, err)
-	for _, s := range settings {
-		want := example.Storages[0].Settings[s.name].Values
-		require.NoError(t, os.WriteFile(s.name, []byte(strings.Join(want, "\r\n")+"\r\n"), 0o600))
-		t.Setenv(s.variableName()+"_FILE", s.name)
-		if s.name == "key" { // the file is the key
-			want = []string{s.name}
+	for _, s := range app.Settings {
+		want := example.Storages[0].Settings[s.Name].Values
+		require.NoError(t, os.WriteFile(s.Name, []byte(strings.Join(want, "\r\n")+"\r\n"), 0o600))
+		t.Setenv(s.VariableName()+"_FILE", s.Name)
+		if s.Name == "key" { // the file is the key
+			want = []string{s.Name}
 		}
-		_, got := s.inEnvironment()
+		_, got := s.InEnvironment()
 		require.Equal(t, want, got)
 	}
-	require.Empty(t, misspeltVariables())
+	require.Empty(t, app.MisspeltVariables())
 }
 
 func TestAWrongFileOfAVariableIsAnErrorWithoutItsContent(t *testing.T) {
@@ -38,7 +39,7 @@ func TestAWrongFileOfAVariableIsAnErrorWithoutItsContent(t *testing.T) {
 		{"WEBHOOK", "hush", "", "no such file"},
 		{"WEBHOOK", ".", "", "not a regular file"},
 		{"WEBHOOK", "f", "hush\x00", "not a text file"},
-		{"WEBHOOK", "f", strings.Repeat("hush", maxValueFile), "more than 65536 bytes"},
+		{"WEBHOOK", "f", strings.Repeat("hush", app.MaxValueFile), "more than 65536 bytes"},
 		{"CODEC", "f", "hush", "not valid"},
 		{"HTTP", "f", "hush", "not valid"},
 		{"TARGETS", "f", "hush://x", "not valid"},
@@ -65,36 +66,36 @@ func TestOptionsSettingsAndVariablesHaveOneSyntax(t *testing.T) {
 		{"prune", "Yes", "true"}, {"full-above", "50%", "50"}, {"max-lag", "1 day", "24h0m0s"},
 		{"log-level", "WARNING", "warn"}, {"nice", "Idle", "idle"}, {"notify", "~/x ${NONE}, y", "~/x ${NONE}, y"},
 	} {
-		for _, s := range settings {
-			if s.name != c[0] {
+		for _, s := range app.Settings {
+			if s.Name != c[0] {
 				continue
 			}
 			check := func(line, variable string, args ...string) {
 				require.NoError(t, os.WriteFile("z", []byte("data: /d\nrepository: /r\n"+line), 0o600))
-				t.Setenv(s.variableName(), variable)
-				l, err := parse(append([]string{"zodbrepl", "backup", "--config=z"}, args...), io.Discard, io.Discard)
+				t.Setenv(s.VariableName(), variable)
+				l, err := app.Parse(append([]string{"zodbrepl", "backup", "--config=z"}, args...), io.Discard, io.Discard)
 				require.NoError(t, err)
-				v, err := l.command.newValues(l.given...)
+				v, err := l.Command.NewValues(l.Given...)
 				require.NoError(t, err)
-				_, err = v.configure()
+				_, err = v.Configure()
 				require.NoError(t, err)
-				require.Equal(t, c[2], v.text(s.option("backup")), "%q %q %q", line, variable, args)
+				require.Equal(t, c[2], v.Text(optionOfSetting(s, "backup")), "%q %q %q", line, variable, args)
 			}
 			check("", c[1])
-			check(s.name+": '"+c[1]+"'", "")
-			check("", "", "--"+s.option("backup")+"="+c[1])
+			check(s.Name+": '"+c[1]+"'", "")
+			check("", "", "--"+optionOfSetting(s, "backup")+"="+c[1])
 		}
 	}
 }
 
 func TestTheKindOfEverySettingIsThatOfItsOption(t *testing.T) {
-	for _, s := range settings {
-		f := s.flag()
-		usage, placeholder := usageOf(f)
-		require.Equal(t, isTimeFlag(f), hasWord(durationSettings, s.name), s.name)
-		require.Equal(t, placeholder == "AGE", hasWord(ageSettings, s.name), s.name)
-		require.Equal(t, placeholder == "AGE", strings.Contains(usage, inMonths), s.name)
-		require.Equal(t, hasWord("DIR FILE PATH DATA.FS REPOSITORY TARGET", placeholder) ||
-			hasWord("zeo python", s.name), s.isPath(), s.name)
+	for _, s := range app.Settings {
+		f := flagOfSetting(s)
+		usage, placeholder := app.UsageOf(f)
+		require.Equal(t, app.IsTimeFlag(f), app.HasWord(app.DurationSettings, s.Name), s.Name)
+		require.Equal(t, placeholder == "AGE", app.HasWord(app.AgeSettings, s.Name), s.Name)
+		require.Equal(t, placeholder == "AGE", strings.Contains(usage, app.InMonths), s.Name)
+		require.Equal(t, app.HasWord("DIR FILE PATH DATA.FS REPOSITORY TARGET", placeholder) ||
+			app.HasWord("zeo python", s.Name), s.IsPath(), s.Name)
 	}
 }

@@ -9,19 +9,23 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/copysearch"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/moment"
+	"zodbrepl/internal/text/moment"
 	"zodbrepl/restore"
 	"zodbrepl/restore/export"
 )
 
-func exportCommand() *command {
-	return &command{
-		name:  "export",
-		usage: "write one deleted folder or object as a .zexp file for Zope",
-		text: `Writes an object and all that it refers to, with its blobs, exactly as ZODB's
+func exportCommand() *app.Command {
+	return &app.Command{
+		Name:  "export",
+		Usage: "write one deleted folder or object as a .zexp file for Zope",
+		Text: `Writes an object and all that it refers to, with its blobs, exactly as ZODB's
 exportFile does. Zope imports the file into the running site, so nobody loses
 later work. export stops and locks nothing, and needs no Python.
 
@@ -38,22 +42,22 @@ If references lead from the object to one of its containers, the export would
 have the whole container. Then export shows the references, and writes
 nothing. --cut-parents exports the object alone, and lists what to set after
 the import. For a file or a text as itself, use dump.`,
-		example:  "zodbrepl export -r /var/backups/zodb --path /Plone/news -o news.zexp",
-		codes:    []int{4, 5, 6, 75},
-		usual:    "repository path output at",
-		use:      site.Examines | site.Decrypts,
-		is:       portable,
-		settings: "repository blobs jobs scratch" + placeSettings,
-		unused: []unused{
+		Example:  "zodbrepl export -r /var/backups/zodb --path /Plone/news -o news.zexp",
+		Codes:    []int{4, 5, 6, 75},
+		Usual:    "repository path output at",
+		Use:      site.Examines | site.Decrypts,
+		Is:       app.Portable,
+		Settings: "repository blobs jobs scratch" + app.PlaceSettings,
+		Unused: []app.Unused{
 			unusedWithData,
-			{"with-parents", "cannot be used with --cut-parents",
-				func(v *values) bool { return v.isOn("cut-parents") }},
-			{"path removed-in", "cannot be used with --oid, which names the object", with("oid")},
-			{"at", "cannot be used with --removed-in, which takes the state before that transaction",
-				with("removed-in")},
+			{Options: "with-parents", Why: "cannot be used with --cut-parents",
+				When: func(v *app.Values) bool { return v.IsOn("cut-parents") }},
+			{Options: "path removed-in", Why: "cannot be used with --oid, which names the object", When: app.With("oid")},
+			{Options: "at", Why: "cannot be used with --removed-in, which takes the state before that transaction",
+				When: app.With("removed-in")},
 		},
-		options: func() options { return &exportOptions{} },
-		run:     each(runExport),
+		Options: func() app.Options { return &exportOptions{} },
+		Run:     app.Each(runExport),
 	}
 }
 
@@ -63,32 +67,32 @@ type exportOptions struct {
 	withParents, cutParents, skipMissingBlobs bool
 }
 
-func (o *exportOptions) flags() []cli.Flag {
+func (o *exportOptions) Flags() []cli.Flag {
 	return o.objectFlags(
-		textFlag(&o.removedIn, "removed-in", "", "the object that the transaction `TID` removed; "+
+		app.TextFlag(&o.removedIn, "removed-in", "", "the object that the transaction `TID` removed; "+
 			"if there are several, --path selects one"),
-		textFlag(&o.output, "output o", "", "write `FILE`. It replaces only another .zexp file"),
-		boolFlag(&o.cutParents, "cut-parents", "leave out the references to the containers of the object"),
-		boolFlag(&o.withParents, "with-parents", "export an object even if it refers to one of its containers"),
-		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs", "export missing and damaged blobs as empty files"),
-		o.dryRunFlag(),
+		app.TextFlag(&o.output, "output o", "", "write `FILE`. It replaces only another .zexp file"),
+		app.BoolFlag(&o.cutParents, "cut-parents", "leave out the references to the containers of the object"),
+		app.BoolFlag(&o.withParents, "with-parents", "export an object even if it refers to one of its containers"),
+		app.BoolFlag(&o.skipMissingBlobs, "skip-missing-blobs", "export missing and damaged blobs as empty files"),
+		o.DryRunFlag(),
 	)
 }
 
 // request returns what the options say about the object and the output.
 func (o *exportOptions) request() (e export.Options, err error) {
-	e = export.Options{Scratch: o.scratch, Blobs: o.blobs, Path: strings.TrimSpace(o.path), Output: o.output,
-		WithParents: o.withParents, CutParents: o.cutParents, SkipMissingBlobs: o.skipMissingBlobs, DryRun: o.dryRun,
-		Jobs: o.jobs}
+	e = export.Options{Scratch: o.scratch, Blobs: o.Blobs, Path: strings.TrimSpace(o.path), Output: o.output,
+		WithParents: o.withParents, CutParents: o.cutParents, SkipMissingBlobs: o.skipMissingBlobs, DryRun: o.DryRun,
+		Jobs: o.Jobs}
 	switch e.OID, err = o.object(); {
-	case o.repository == "" && o.data == "":
+	case o.Repository == "" && o.Data == "":
 		return e, fault.New(fault.Usage, "export: --repository or --data is required")
 	case e.Path == "" && o.oid == "" && o.removedIn == "":
 		return e, fault.New(fault.Usage, "export: --path, --oid or --removed-in is required").
 			Remedy("name the object, for example with --path /Plone/news")
 	case err != nil:
 		return e, err
-	case o.output == "-" || o.output == "" && !o.dryRun:
+	case o.output == "-" || o.output == "" && !o.DryRun:
 		return e, fault.New(fault.Usage, "export: --output must name a file").Remedy("name the file: -o FILE.zexp")
 	case o.removedIn != "":
 		if e.RemovedIn, err = moment.ParseTID(o.removedIn); err != nil {
@@ -99,17 +103,17 @@ func (o *exportOptions) request() (e export.Options, err error) {
 	return e, nil
 }
 
-func runExport(ctx context.Context, o *exportOptions, out *console) error {
+func runExport(ctx context.Context, o *exportOptions, out *ui.Console) error {
 	e, err := o.request()
 	if err != nil {
 		return err
 	}
-	progress := o.newProgress(out)
-	e.Log, e.Progress, e.Tell = out.logger(), progress.set, progress.tell
-	o.hasOneAttempt = o.skipMissingBlobs
+	progress := o.NewProgress(out)
+	e.Log, e.Progress, e.Tell = out.Logger(), progress.Set, progress.Tell
+	o.HasOneAttempt = o.skipMissingBlobs
 	var res export.Result
 	run := func(source backend.Place, at restore.Moment) (err error) {
-		defer progress.end()
+		defer progress.End()
 		if e.Source = source; o.at != "" {
 			e.At = &at
 		}
@@ -117,25 +121,25 @@ func runExport(ctx context.Context, o *exportOptions, out *console) error {
 		return err
 	}
 	switch {
-	case o.data != "":
+	case o.Data != "":
 		var at restore.Moment
 		if at, err = o.momentInFile(ctx, out); err == nil {
-			e.Data, e.Blobs = o.data, cmp.Or(o.blobs, o.blobsOfData())
+			e.Data, e.Blobs = o.Data, cmp.Or(o.Blobs, o.blobsOfData())
 			err = run(nil, at)
 		}
 	case e.RemovedIn != 0:
-		err = o.withValue(ctx, moment.Value{TID: e.RemovedIn, Before: true}, out, run)
+		err = copysearch.WithValue(&o.Common, ctx, moment.Value{TID: e.RemovedIn, Before: true}, out, run)
 	case o.at != "":
-		err = o.withMoment(ctx, o.at, out, run)
+		err = copysearch.WithMoment(&o.Common, ctx, o.at, out, run)
 	default:
 		e.Seen = &restore.Seen{}
-		err = o.fromAnyCopy(ctx, progress, run)
+		err = copysearch.FromAnyCopy(&o.Common, ctx, progress, run)
 	}
 	if res.Objects == 0 {
 		return err
 	}
-	if ext := filepath.Ext(o.output); ext != "" && ext != ".zexp" && !out.json {
-		progress.tell("note: the output is a .zexp file for Zope; for a file or a text as itself, use zodbrepl dump")
+	if ext := filepath.Ext(o.output); ext != "" && ext != ".zexp" && !out.JSON {
+		progress.Tell("note: the output is a .zexp file for Zope; for a file or a text as itself, use zodbrepl dump")
 	}
-	return cmp.Or(out.report(res, func(w io.Writer) { printExport(w, res, o.at == "") }), err)
+	return cmp.Or(out.Report(res, func(w io.Writer) { render.PrintExport(w, res, o.at == "") }), err)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/restoretest"
 )
 

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
 )
 
 func TestAnOptionThatHasNoEffectIsRefused(t *testing.T) {
@@ -45,10 +47,10 @@ func TestAnOptionThatHasNoEffectIsRefused(t *testing.T) {
 }
 
 func TestTheOptionsThatMayHaveNoEffectExist(t *testing.T) {
-	for _, cmd := range allCommands {
-		for _, u := range cmd.unused {
-			for name := range strings.FieldsSeq(u.options) {
-				require.NotNil(t, findFlag(flagsOf(cmd), name), name)
+	for _, cmd := range app.AllCommands {
+		for _, u := range cmd.Unused {
+			for name := range strings.FieldsSeq(u.Options) {
+				require.NotNil(t, app.FindFlag(flagsOf(cmd), name), name)
 			}
 		}
 	}

@@ -11,24 +11,26 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/keypipe"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 	"zodbrepl/transport/live"
 )
 
-func handoverCommand() *command {
-	return &command{
-		name:  "handover",
-		usage: "exchange the roles of this master and a standby",
-		text: `On the standby, watch must run with --accept-handover; its --exec starts the
+func handoverCommand() *app.Command {
+	return &app.Command{
+		Name:  "handover",
+		Usage: "exchange the roles of this master and a standby",
+		Text: `On the standby, watch must run with --accept-handover; its --exec starts the
 new ZEO server. On this host, stop ZEO, then run handover.
 
 handover takes ZODB's lock, makes the last backup, ships it, offers the role
@@ -48,82 +50,82 @@ this host is still the master. If the connection breaks at that moment, the
 outcome is unknown. handover reports this; do not start ZEO here until
 another run has determined the outcome. It is always safe to run handover
 again.`,
-		example:    "zodbrepl handover -f /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --target /mnt/zodb",
-		codes:      []int{3, 4, 5, 6, 75},
-		usual:      "data repository target dry-run storage",
-		use:        site.Ships,
-		is:         hooked | notifies | changesRole,
-		selectedBy: "target blobs",
-		unchanged:  noLoss,
-		grace:      3, // it withdraws its offer
-		settings:   "patches data repository targets:target blobs no-blobs blob-link" + placeSettings,
-		options:    func() options { return &handoverOptions{} },
-		run:        eachWithResult(runHandover),
+		Example:    "zodbrepl handover -f /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --target /mnt/zodb",
+		Codes:      []int{3, 4, 5, 6, 75},
+		Usual:      "data repository target dry-run storage",
+		Use:        site.Ships,
+		Is:         app.Hooked | app.Notifies | app.ChangesRole,
+		SelectedBy: "target blobs",
+		Unchanged:  app.NoLoss,
+		Grace:      3, // it withdraws its offer
+		Settings:   "patches data repository targets:target blobs no-blobs blob-link" + app.PlaceSettings,
+		Options:    func() app.Options { return &handoverOptions{} },
+		Run:        app.EachWithResult(runHandover),
 	}
 }
 
 type handoverOptions struct {
-	common
-	blobOptions
+	app.Common
+	app.BlobOptions
 	to, standby     string
 	targets         []string
 	wait            time.Duration
 	cancel, patches bool
 }
 
-func (o *handoverOptions) flags() []cli.Flag {
-	return append(o.withPlace(
-		o.dataFlag("the master's `DATA.FS`; its ZEO server must be stopped"),
-		o.dirFlag(),
-		textFlag(&o.to, "to", "", "the `TARGET` that the standby follows; by default the first --target whose "+
+func (o *handoverOptions) Flags() []cli.Flag {
+	return append(o.WithPlace(
+		o.DataFlag("the master's `DATA.FS`; its ZEO server must be stopped"),
+		o.DirFlag(),
+		app.TextFlag(&o.to, "to", "", "the `TARGET` that the standby follows; by default the first --target whose "+
 			"standby accepts a handover, else the repository"),
-		listFlag(&o.targets, "target", "a `TARGET` of the backups"),
-		textFlag(&o.standby, "standby", "",
+		app.ListFlag(&o.targets, "target", "a `TARGET` of the backups"),
+		app.TextFlag(&o.standby, "standby", "",
 			"the `HOST`, or HOST:DATA.FS, that takes over, if several standbys accept a handover"),
-		timeFlag(&o.wait, "wait", handover.DefaultWait,
+		app.TimeFlag(&o.wait, "wait", handover.DefaultWait,
 			"wait at most `TIME` for the standby, then withdraw the offer"),
-		boolFlag(&o.cancel, "cancel", "withdraw an offer that the standby has not accepted yet"),
-		patchesFlag(&o.patches), o.dryRunFlag(), o.jsonFlag(), o.verboseFlag(),
-	), o.blobFlags(&o.blobs)...)
+		app.BoolFlag(&o.cancel, "cancel", "withdraw an offer that the standby has not accepted yet"),
+		patchesFlag(&o.patches), o.DryRunFlag(), o.JSONFlag(), o.VerboseFlag(),
+	), o.BlobFlags(&o.Blobs)...)
 }
 
-func (o *handoverOptions) mode() mode { return mode{plan: o.dryRun || o.cancel} }
+func (o *handoverOptions) Mode() app.Mode { return app.Mode{Plan: o.DryRun || o.cancel} }
 
-func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, error) {
-	if o.cancel && o.dryRun {
+func runHandover(ctx context.Context, o *handoverOptions, out *ui.Console) (any, error) {
+	if o.cancel && o.DryRun {
 		return nil, fault.New(fault.Usage, "handover: --cancel and --dry-run exclude each other")
 	}
-	st, _, err := node.ReadState(o.data)
+	st, _, err := node.ReadState(o.Data)
 	if err != nil {
 		return nil, err
 	}
-	blobs, err := o.blobsIn(o.blobs, st.Blobs)
+	blobs, err := o.BlobsIn(o.Blobs, st.Blobs)
 	if err != nil {
 		return nil, err
 	}
-	dir, err := localRepository(o.db.Repository)
+	dir, err := app.LocalRepository(o.DB.Repository)
 	if err != nil {
 		return nil, err
 	}
-	if err := o.db.RefuseTarget(ctx); err != nil {
+	if err := o.DB.RefuseTarget(ctx); err != nil {
 		return nil, err
 	}
 	repo := dir.String()
-	log := out.logger()
-	to, err := o.connect(log)
+	log := out.Logger()
+	to, err := o.Connect(log)
 	if err != nil {
 		return nil, err
 	}
-	places := append(slices.Clone(o.db.Targets), o.db.Repository.AsPath())
+	places := append(slices.Clone(o.DB.Targets), o.DB.Repository.AsPath())
 	to.MayBegin = true
 	where, err := o.chosenTarget(repo)
 	if err != nil {
 		return nil, err
 	}
-	where = cmp.Or(where, offeredAt(ctx, o.data, dir, places))
+	where = cmp.Or(where, offeredAt(ctx, o.Data, dir, places))
 	if where.Name == "" {
 		if where, err = accepting(ctx, places, to); err != nil {
-			return nil, keeping(err, "nothing was handed over")
+			return nil, app.Keeping(err, "nothing was handed over")
 		}
 	}
 	place, err := transport.OpenWith(where.String(), to)
@@ -131,21 +133,21 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 		return nil, err
 	}
 	defer place.Close()
-	h := handover.Options{Data: o.data, Repository: backend.Dir(repo), Place: place, Blobs: blobs,
+	h := handover.Options{Data: o.Data, Repository: backend.Dir(repo), Place: place, Blobs: blobs,
 		PlaceName: where.Name,
 		Alone: func(ctx context.Context) (func(), error) {
 			release, err := live.StepAside(ctx, dir)
-			return release, keeping(err, "nothing was handed over")
+			return release, app.Keeping(err, "nothing was handed over")
 		},
-		Standby: o.standby, Wait: o.wait, DryRun: o.dryRun, Version: version, Log: log}
-	last := transport.ContinueOptions{Repository: dir, Data: o.data, Connect: to, Patches: o.patches}
+		Standby: o.standby, Wait: o.wait, DryRun: o.DryRun, Version: version, Log: log}
+	last := transport.ContinueOptions{Repository: dir, Data: o.Data, Connect: to, Patches: o.patches}
 	if !site.IsSamePath(repo, where.Local()) {
 		last.Targets = []string{where.String()}
 		h.Ship = func(ctx context.Context) error {
 			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: backend.Dir(repo),
 				Targets: last.Targets, Connect: to, Blobs: blobs.Directory, Log: log,
-				Patches: o.patches, BeforePlain: o.warnOfPlainText(where)})
-			return keeping(err, "nothing was handed over; the repository is unchanged")
+				Patches: o.patches, BeforePlain: o.WarnOfPlainText(where)})
+			return app.Keeping(err, "nothing was handed over; the repository is unchanged")
 		}
 	}
 	h.Patches = last.MayPatch
@@ -157,9 +159,9 @@ func runHandover(ctx context.Context, o *handoverOptions, out *console) (any, er
 	if err != nil {
 		return nil, err
 	}
-	return res, out.report(res, func(w io.Writer) {
-		if o.print(w, res); res.State == handover.Possible && isTerminal(out.stdout) {
-			printNext(w, "", "check that watch is still running on "+res.Successor+": a dry run cannot see that")
+	return res, out.Report(res, func(w io.Writer) {
+		if o.print(w, res); res.State == handover.Possible && ui.IsTerminal(out.Stdout) {
+			ui.PrintNext(w, "", "check that watch is still running on "+res.Successor+": a dry run cannot see that")
 		}
 	})
 }
@@ -170,11 +172,11 @@ func (o *handoverOptions) chosenTarget(repo string) (site.Address, error) {
 	if o.to == "" || site.IsSamePath(repo, to.Local()) {
 		return to, nil
 	}
-	keypipe.Receive(to.Key)
+	keyinput.Receive(to.Key)
 	if o.to == to.Name {
-		to = to.Among(o.db.Targets...)
+		to = to.Among(o.DB.Targets...)
 	}
-	chosen, err := o.db.AsTargets(to)
+	chosen, err := o.DB.AsTargets(to)
 	return cmp.Or(chosen...), err
 }
 
@@ -228,7 +230,7 @@ func (o *handoverOptions) print(w io.Writer, r handover.Result) {
 	switch r.State {
 	case handover.Possible:
 		plain.Fprintf(w, "%s would be handed over to %s in epoch %d, after transaction %s (%s)\n", r.Data, r.Successor,
-			r.Epoch, r.LastTID, timeText(r.LastTime))
+			r.Epoch, r.LastTID, ui.TimeText(r.LastTime))
 		return
 	case handover.None:
 		plain.Fprintf(w, "%s: no handover is in progress: there is no offer to withdraw\n", r.Data)
@@ -243,18 +245,18 @@ func (o *handoverOptions) print(w io.Writer, r handover.Result) {
 		how = "was handed over before"
 	}
 	plain.Fprintf(w, "%s %s to %s: it is the master in epoch %d, after transaction %s (%s), position %d\n",
-		r.Data, how, r.Successor, r.Epoch, r.LastTID, timeText(r.LastTime), r.Position)
+		r.Data, how, r.Successor, r.Epoch, r.LastTID, ui.TimeText(r.LastTime), r.Position)
 	if !r.Promoted {
 		fmt.Fprintln(w,
 			"the new master has taken over, but has not reported yet that it is ready: run zodbrepl status there")
 	}
 	// The state has the target of the offer, to which the new master need not ship.
-	a, watch := o.advisor(), fault.Run("watch", "--data", "DATA.FS", "--from", "REPOSITORY")
-	k := a.known()
-	k.From, a.known = a.implied().From, func() site.Known { return k }
+	a, watch := o.Advisor(), fault.Run("watch", "--data", "DATA.FS", "--from", "REPOSITORY")
+	k := a.Known()
+	k.From, a.Known = a.Implied().From, func() site.Known { return k }
 	fmt.Fprintln(w, "next: do not start ZEO here; disable ZEO and the backups on this host, then follow the new "+
 		"master:")
-	for _, line := range nextLines(a.complete(watch).Step().String()) {
+	for _, line := range ui.NextLines(a.Complete(watch).Step().String()) {
 		fmt.Fprintln(w, " ", line)
 	}
 }

@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
 )
 
 // withOwnHelp returns all commands but repozo, whose full help is not made from flags.
-func withOwnHelp() []*command { return append(commands(), checkCommand()) }
+func withOwnHelp() []*app.Command { return append(commands(), checkCommand()) }
 
 // matches returns the first group of each match.
 func matches(pattern, text string) (all []string) {
@@ -24,8 +26,8 @@ const optionName = `(?m)^   (?:-\w, |    )--([a-z-]+)`
 
 func TestEveryCommandIsListedUnderOneTask(t *testing.T) {
 	var names []string
-	for _, c := range allCommands {
-		names = append(names, c.name)
+	for _, c := range app.AllCommands {
+		names = append(names, c.Name)
 	}
 	_, help, _ := runHere(t, "--help")
 	_, list, _ := strings.Cut(help, "\nCOMMANDS:")
@@ -38,31 +40,31 @@ func TestEveryCommandIsListedUnderOneTask(t *testing.T) {
 }
 
 func TestTheShortHelpFitsAScreen(t *testing.T) {
-	for _, c := range allCommands {
-		t.Run(c.name, func(t *testing.T) {
-			for name := range strings.FieldsSeq(c.usual) {
-				if c.name == "repozo" { // it has its own parser
+	for _, c := range app.AllCommands {
+		t.Run(c.Name, func(t *testing.T) {
+			for name := range strings.FieldsSeq(c.Usual) {
+				if c.Name == "repozo" { // it has its own parser
 					require.NotNil(t, repozoFlags(&repozoOptions{}).Lookup(name), "there is no --%s", name)
 				} else {
-					require.NotNil(t, findFlag(flagsOf(c), name), "there is no --%s", name)
+					require.NotNil(t, app.FindFlag(flagsOf(c), name), "there is no --%s", name)
 				}
 			}
-			code, stdout, stderr := runHere(t, c.name, "-h")
+			code, stdout, stderr := runHere(t, c.Name, "-h")
 			require.Zero(t, code)
 			require.Empty(t, stderr)
 			require.LessOrEqual(t, strings.Count(stdout, "\n"), 24, stdout)
 			for line := range strings.SplitSeq(stdout, "\n") {
-				require.LessOrEqual(t, len([]rune(line)), helpWidth, line)
+				require.LessOrEqual(t, len([]rune(line)), app.HelpWidth, line)
 			}
-			for _, part := range []string{c.usage, "Usage:\n   zodbrepl " + c.name, "Example:\n   zodbrepl " + c.name,
-				"\nzodbrepl " + c.name + " --help shows"} {
+			for _, part := range []string{c.Usage, "Usage:\n   zodbrepl " + c.Name, "Example:\n   zodbrepl " + c.Name,
+				"\nzodbrepl " + c.Name + " --help shows"} {
 				require.Contains(t, stdout, part)
 			}
 			shown := matches(optionName, stdout)
 			require.NotEmpty(t, shown)
-			require.Equal(t, strings.Fields(c.usual), shown)
+			require.Equal(t, strings.Fields(c.Usual), shown)
 			for _, f := range flagsOf(c) {
-				if f, ok := f.(needed); ok {
+				if f, ok := f.(app.Needed); ok {
 					require.Contains(t, shown, f.Name, "it is required")
 				}
 			}
@@ -72,17 +74,17 @@ func TestTheShortHelpFitsAScreen(t *testing.T) {
 
 func TestTheFullHelpHasEveryOptionInOneGroup(t *testing.T) {
 	for _, c := range withOwnHelp() {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(c.Name, func(t *testing.T) {
 			names := []string{"help"}
 			for _, f := range flagsOf(c) {
 				names = append(names, f.Names()[0])
-				groups := slices.DeleteFunc(slices.Clone(optionGroups),
-					func(g group) bool { return !g.has(c, f) })
+				groups := slices.DeleteFunc(slices.Clone(app.OptionGroups),
+					func(g app.Group) bool { return !g.Has(c, f) })
 				require.LessOrEqual(t, len(groups), 1, f.Names())
 			}
-			_, help, _ := runHere(t, c.name, "--help")
+			_, help, _ := runHere(t, c.Name, "--help")
 			require.ElementsMatch(t, names, matches(optionName, help))
-			for _, args := range [][]string{{"help", c.name}, {"h", c.name}, {"--help", c.name}} {
+			for _, args := range [][]string{{"help", c.Name}, {"h", c.Name}, {"--help", c.Name}} {
 				_, same, _ := runHere(t, args...)
 				require.Equal(t, help, same, args)
 			}
@@ -95,22 +97,22 @@ func TestTheFullHelpHasEveryOptionInOneGroup(t *testing.T) {
 
 func TestTheGroupsHaveOnlyOptionsThatExist(t *testing.T) {
 	var all []string
-	for _, c := range allCommands {
+	for _, c := range app.AllCommands {
 		for _, f := range flagsOf(c) {
 			all = append(all, f.Names()[0])
 		}
 	}
-	for _, g := range optionGroups {
-		require.Subset(t, all, strings.Fields(g.names), g.title)
+	for _, g := range app.OptionGroups {
+		require.Subset(t, all, strings.Fields(g.Names), g.Title)
 	}
 }
 
 // The time to start is most of a backup that finds nothing new.
 func TestACommandThatRunsPreparesNoHelp(t *testing.T) {
 	for _, c := range withOwnHelp() {
-		args := append([]string{"zodbrepl", c.name}, required[c.name]...)
-		require.Equal(t, noHelp, askedHelp(args))
-		require.Empty(t, c.forParser(&commandLine{}, askedHelp(args)).CustomHelpTemplate)
+		args := append([]string{"zodbrepl", c.Name}, required[c.Name]...)
+		require.Equal(t, app.NoHelp, app.AskedHelp(args))
+		require.Empty(t, c.ForParser(&app.CommandLine{}, app.AskedHelp(args)).CustomHelpTemplate)
 	}
 }
 

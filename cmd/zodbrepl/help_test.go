@@ -16,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
 )
 
 // required are the options that a command cannot do without, with values.
@@ -39,17 +41,17 @@ var required = map[string][]string{
 }
 
 // commands are those with the exit codes of zodbrepl. repozo has those of repozo, and check those of a plug-in.
-func commands() []*command {
-	var own []*command
-	for _, c := range allCommands {
-		if c.name != "repozo" && c.name != "check" {
+func commands() []*app.Command {
+	var own []*app.Command
+	for _, c := range app.AllCommands {
+		if c.Name != "repozo" && c.Name != "check" {
 			own = append(own, c)
 		}
 	}
 	return own
 }
 
-func flagsOf(c *command) []cli.Flag { return c.flagsOf(c.options()) }
+func flagsOf(c *app.Command) []cli.Flag { return c.FlagsOf(c.Options()) }
 
 // runHere runs a command in an empty directory and returns what came of it. Help, and a command line that is refused,
 // must leave nothing there.
@@ -67,23 +69,23 @@ func runHere(t *testing.T, args ...string) (code int, stdout, stderr string) {
 
 func TestHelpHasAnExampleAndTheExitCodes(t *testing.T) {
 	for _, c := range commands() {
-		t.Run(c.name, func(t *testing.T) {
-			code, stdout, stderr := runHere(t, c.name, "--help")
+		t.Run(c.Name, func(t *testing.T) {
+			code, stdout, stderr := runHere(t, c.Name, "--help")
 			require.Zero(t, code)
 			require.Empty(t, stderr)
-			require.Contains(t, stdout, "Example:\n      zodbrepl "+c.name)
+			require.Contains(t, stdout, "Example:\n      zodbrepl "+c.Name)
 			_, codes, ok := strings.Cut(stdout, "Exit codes:\n")
 			require.True(t, ok)
 			for _, want := range []string{"0  done", "1  failed", "2  usage"} {
 				require.Contains(t, codes, want)
 			}
-			require.NotEmpty(t, c.usage)
-			require.NotRegexp(t, `\.$`, c.usage)
+			require.NotEmpty(t, c.Usage)
+			require.NotRegexp(t, `\.$`, c.Usage)
 			for _, f := range flagsOf(c) {
 				doc := f.(cli.DocGenerationFlag)
 				require.NotEmpty(t, doc.GetUsage(), "%s", f.Names())
 				require.Regexp(t, "(?m)^   (-[a-zA-Z], |    )--"+f.Names()[0]+"( |$)", stdout)
-				if g, ok := f.(*cli.GenericFlag); ok && reflect.TypeOf(g.Value) == reflect.TypeFor[*list]() {
+				if g, ok := f.(*cli.GenericFlag); ok && reflect.TypeOf(g.Value) == reflect.TypeFor[*app.List]() {
 					require.Contains(t, doc.GetUsage(), "may be repeated")
 				}
 			}
@@ -100,7 +102,7 @@ func TestHelpIsPlainAndNarrow(t *testing.T) {
 		`|\b(lacks?|brings?|room|trouble|behind|proves?|ends with|other means|an? full[.,:;])`)
 	checkHelp(t, vague, "--help")
 	for _, c := range withOwnHelp() {
-		checkHelp(t, vague, c.name, "--help")
+		checkHelp(t, vague, c.Name, "--help")
 	}
 }
 
@@ -109,7 +111,7 @@ func checkHelp(t *testing.T, vague *regexp.Regexp, args ...string) {
 	code, stdout, _ := runHere(t, args...)
 	require.Zero(t, code)
 	for _, line := range strings.Split(stdout, "\n") {
-		require.LessOrEqual(t, len([]rune(line)), helpWidth, "%s: %s", args, line)
+		require.LessOrEqual(t, len([]rune(line)), app.HelpWidth, "%s: %s", args, line)
 	}
 	require.Empty(t, vague.FindAllString(strings.Join(strings.Fields(stdout), " "), -1), "%s", args)
 }
@@ -134,7 +136,7 @@ func TestAnOptionHelpIsWrappedBesideItsName(t *testing.T) {
 		"its own text": {&cli.IntFlag{Name: "n", Usage: "x", DefaultText: "all"},
 			"       --n                      x (default: all)\n"},
 	} {
-		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, optionHelp(c.flag)) })
+		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, app.OptionHelp(c.flag)) })
 	}
 }
 
@@ -144,12 +146,12 @@ func TestExamplesAreCommandLines(t *testing.T) {
 	require.NoError(t, err)
 	defer taken.Close()
 	for _, c := range commands() {
-		_, rest, _ := strings.Cut(c.description(), "Example:\n")
+		_, rest, _ := strings.Cut(c.Description(), "Example:\n")
 		examples, _, _ := strings.Cut(rest, "\n\nExit codes:")
 		for _, line := range strings.Split(strings.ReplaceAll(examples, "\\\n", ""), "\n") {
 			args := regexp.MustCompile(`'[^']*'|\S+`).FindAllString(strings.TrimSpace(line), -1)
 			t.Run(strings.Join(args, " "), func(t *testing.T) {
-				require.Equal(t, []string{"zodbrepl", c.name}, args[:2])
+				require.Equal(t, []string{"zodbrepl", c.Name}, args[:2])
 				for i, a := range args {
 					args[i] = strings.Trim(a, "'")
 					if filepath.IsAbs(args[i]) {
@@ -159,10 +161,10 @@ func TestExamplesAreCommandLines(t *testing.T) {
 				if strings.Contains(line, "sftp://") { // the host of an example is never contacted
 					args = slices.Insert(args, 2, "--ssh-command", "false")
 				}
-				if c.name == "keygen" { // it needs no input, so it succeeds
+				if c.Name == "keygen" { // it needs no input, so it succeeds
 					args[len(args)-1] = t.TempDir()
 				}
-				switch c.name { // what has no end of its own
+				switch c.Name { // what has no end of its own
 				case "watch":
 					args = append(args, "--once")
 				case "serve":
@@ -179,8 +181,8 @@ func TestExamplesAreCommandLines(t *testing.T) {
 
 func TestAWrongCommandLineIsRefusedBeforeAnythingIsDone(t *testing.T) {
 	for _, c := range commands() {
-		good := append([]string{c.name}, required[c.name]...)
-		arguments := len(c.arguments)
+		good := append([]string{c.Name}, required[c.Name]...)
+		arguments := len(c.Arguments)
 		for range arguments {
 			good = append(good, "missing.fs")
 		}
@@ -193,22 +195,22 @@ func TestAWrongCommandLineIsRefusedBeforeAnythingIsDone(t *testing.T) {
 			require.Contains(t, stderr, "\n  nothing was done\n")
 			require.Contains(t, stderr, "\n  next: ")
 		}
-		t.Run(c.name+" with arguments left over", func(t *testing.T) {
+		t.Run(c.Name+" with arguments left over", func(t *testing.T) {
 			refused(t, `"left-over"`, append(good, "left-over")...)
 		})
-		t.Run(c.name+" with an unknown option", func(t *testing.T) {
-			refused(t, "zodbrepl "+c.name+" --help", append([]string{c.name, "--no-such-option"}, good[1:]...)...)
+		t.Run(c.Name+" with an unknown option", func(t *testing.T) {
+			refused(t, "zodbrepl "+c.Name+" --help", append([]string{c.Name, "--no-such-option"}, good[1:]...)...)
 		})
 		for i := 1; i < len(good); i++ {
 			name, _, _ := strings.Cut(good[i], "=")
-			if !isOption(name) && c.takes(arguments-1) {
+			if !app.IsOption(name) && c.Takes(arguments-1) {
 				continue
 			}
-			t.Run(fmt.Sprintf("%s without %s", c.name, name), func(t *testing.T) {
+			t.Run(fmt.Sprintf("%s without %s", c.Name, name), func(t *testing.T) {
 				says := name
 				if arguments > 0 {
-					says = "takes " + strings.Join(c.arguments, " ")
-				} else if c.name == "recover" && name == "--output" {
+					says = "takes " + strings.Join(c.Arguments, " ")
+				} else if c.Name == "recover" && name == "--output" {
 					says = "--output or --stdout is required"
 				}
 				refused(t, says, append(append([]string{}, good[:i]...), good[i+1:]...)...)
@@ -245,23 +247,23 @@ func TestTheDataFsHasOneFlag(t *testing.T) {
 				names = append(names, f.Names())
 			}
 		}
-		if without[c.name] {
-			require.Empty(t, names, c.name)
+		if without[c.Name] {
+			require.Empty(t, names, c.Name)
 		} else {
-			require.Equal(t, [][]string{{"data", "f"}}, names, c.name)
+			require.Equal(t, [][]string{{"data", "f"}}, names, c.Name)
 		}
 	}
 }
 
 func TestEveryResultCanBeJSON(t *testing.T) {
 	for _, c := range commands() {
-		if c.name == "serve" { // it has none
+		if c.Name == "serve" { // it has none
 			continue
 		}
 		names := []string{}
 		for _, f := range flagsOf(c) {
 			names = append(names, f.Names()...)
 		}
-		require.Contains(t, names, "json", c.name)
+		require.Contains(t, names, "json", c.Name)
 	}
 }

@@ -13,8 +13,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 )
 
 // newImmutable returns a site whose bucket has object lock, and the policy of docs/immutable.md. WRITE, READ and PRUNE
@@ -48,13 +49,13 @@ func (s *offsite) immutablePage() string {
 // commitLive leaves a commit and its blob in the journal of the bucket, and in no increment.
 func (s *offsite) commitLive() {
 	live := s.start("backup --live A -r repo --ship WRITE")
-	until(s.t, "a journal", func() bool { return isPresent("repo/journal") })
+	until(s.t, "a journal", func() bool { return app.IsPresent("repo/journal") })
 	s.upload(9, "live")
 	until(s.t, "the commit in the bucket", func() bool {
 		if len(s.stored("/journal/")) > 0 {
 			s.run(0, "watch --once B --from READ --node-name b")
 		}
-		return isPresent("b/Data.fs") && same(s.t, s.data, "b/Data.fs")
+		return app.IsPresent("b/Data.fs") && same(s.t, s.data, "b/Data.fs")
 	})
 	s.stop(live)
 }

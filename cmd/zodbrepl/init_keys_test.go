@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 )
 
@@ -94,7 +95,7 @@ func TestAnyUnknownVariableWithKeyIsMisspelt(t *testing.T) {
 		"ZODBREPL_ACCEPT_NEW_HOST_KEY": false, "OTHER_KEY": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, "k")
-			require.Equal(t, warns, strings.Contains(whyKeyIsMissed(site.Parse("/target")), name))
+			require.Equal(t, warns, strings.Contains(app.WhyKeyIsMissed(site.Parse("/target")), name))
 		})
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/setup"
 )
 
 // Without these capabilities, root is denied as on NFS with root_squash.
@@ -40,7 +42,7 @@ func TestInitContinuesAsTheOwnerWhereRootIsDenied(t *testing.T) {
 			require.Regexp(t, c.want, string(out))
 			fi, err := os.Stat(a.path("z"))
 			require.NoError(t, err)
-			require.Zero(t, uidOf(fi), "the rest runs as root")
+			require.Zero(t, setup.UidOf(fi), "the rest runs as root")
 		})
 	}
 }

@@ -16,8 +16,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/setup"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 // writeZEOConf writes dir/zeo.conf with the storages 1, 2 and so on.
@@ -194,10 +196,10 @@ func TestInitKeepsAFileThatAppearsMeanwhile(t *testing.T) {
 func TestInitWritesAnyPathOrRefusesIt(t *testing.T) {
 	for path, works := range map[string]bool{"/a, /b": true, "/a: [b] #c": true, "/\n\t\x1b\\\"'": true,
 		"/é\u2028\u0085\ufeff😀 ": true, "/latin\xe9": false, "/${PATH}": false} {
-		s := setup{}
+		s := setup.Setup{}
 		s.Config, s.SiteConfig = t.TempDir()+"/z.yaml", path
-		s.Databases = []*initDatabase{{Name: "null", Data: path, Repository: path, Targets: []string{path}}}
-		_, file, err := s.addition([]byte("nice: idle"))
+		s.Databases = []*setup.InitDatabase{{Name: "null", Data: path, Repository: path, Targets: []string{path}}}
+		_, file, err := s.Addition([]byte("nice: idle"))
 		if require.Equal(t, works, err == nil, "%q: %v", path, err); works {
 			require.Equal(t, []string{path}, file.Storages[0].Settings["targets"].Values)
 		}
@@ -208,15 +210,15 @@ func TestInitSuggestsTheUnitsOnlyWhereTheyWork(t *testing.T) {
 	fi, err := os.Stat("/")
 	require.NoError(t, err)
 	for _, c := range []struct{ config, owner, data, obstacle string }{
-		{defaultConfig, "zope", "/srv/Data.fs", ""},
+		{app.DefaultConfig, "zope", "/srv/Data.fs", ""},
 		{"/srv/z.yaml", "zope", "/srv/Data.fs", "ZODBREPL_CONFIG=/srv/z.yaml"},
-		{defaultConfig, "plone", "/srv/Data.fs", "User=plone"},
-		{defaultConfig, "zope", "/home/zope/Data.fs", "protects /home"},
+		{app.DefaultConfig, "plone", "/srv/Data.fs", "User=plone"},
+		{app.DefaultConfig, "zope", "/home/zope/Data.fs", "protects /home"},
 	} {
-		s := setup{initOptions: &initOptions{}}
+		s := setup.Setup{InitOptions: &setup.InitOptions{}}
 		s.Config = c.config
-		s.Databases = []*initDatabase{{Name: "main", Data: c.data, owner: dataOwner{file: fi, name: c.owner}}}
-		s.addSteps(true)
+		s.Databases = []*setup.InitDatabase{{Name: "main", Data: c.data, Owner: setup.DataOwner{File: fi, Name: c.owner}}}
+		s.AddSteps(true)
 		require.Equal(t, c.obstacle == "", s.Here[0].Commands[0] == "systemctl enable --now zodbrepl-live@main")
 		for i, job := range []string{"verify", "drill"} {
 			line := s.Here[2+i].Commands[0]

@@ -12,23 +12,26 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/moment"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/moment"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/diff"
 )
 
 // tailCount is the default of -n with --tail, that of fstail.
 const tailCount = 10
 
-func inspectCommand() *command {
-	return &command{
-		name:      "inspect",
-		usage:     "list the transactions of a Data.fs",
-		arguments: []string{"[FILE]"},
-		text: `Prints a line for each committed transaction: position, tid, time, status,
+func inspectCommand() *app.Command {
+	return &app.Command{
+		Name:      "inspect",
+		Usage:     "list the transactions of a Data.fs",
+		Arguments: []string{"[FILE]"},
+		Text: `Prints a line for each committed transaction: position, tid, time, status,
 length, user, description. Position and length are in bytes; their sum is the
 position of the next transaction. With --records, a line for each data record
 follows: position, oid, size, and a note if it belongs to a blob, points back
@@ -44,57 +47,57 @@ at damage; --tail lists the transactions after the damage.
 
 FILE is a Data.fs, or a file that rejoin has saved (DATA.FS.diverged-TID).
 Without FILE, it reads the Data.fs of the configured database (--storage).`,
-		example: "zodbrepl inspect --tail -n 20 -f /srv/zeo/Data.fs\n" +
+		Example: "zodbrepl inspect --tail -n 20 -f /srv/zeo/Data.fs\n" +
 			"zodbrepl inspect --from 2024-03-01-10 --to 2024-03-01-11 --records \\\n   -f /srv/zeo/Data.fs\n" +
 			"zodbrepl inspect --tail --description /Plone/news -f /srv/zeo/Data.fs",
-		codes:   []int{4},
-		usual:   "tail count from to records",
-		is:      portable | spansMoments,
-		options: func() options { return &inspectOptions{} },
-		run:     each(runInspect),
+		Codes:   []int{4},
+		Usual:   "tail count from to records",
+		Is:      app.Portable | app.SpansMoments,
+		Options: func() app.Options { return &inspectOptions{} },
+		Run:     app.Each(runInspect),
 	}
 }
 
 type inspectOptions struct {
-	common
+	app.Common
 	tail, records             bool
 	count                     uint64
 	since, until, description string
 	oids                      []string
 }
 
-func (o *inspectOptions) flags() []cli.Flag {
+func (o *inspectOptions) Flags() []cli.Flag {
 	return []cli.Flag{
-		textFlag(&o.data, "data f", "", "read `DATA.FS`; the same as FILE"),
-		boolFlag(&o.tail, "tail", "list from the end, the newest first"),
+		app.TextFlag(&o.Data, "data f", "", "read `DATA.FS`; the same as FILE"),
+		app.BoolFlag(&o.tail, "tail", "list from the end, the newest first"),
 		&cli.Uint64Flag{Destination: &o.count, Name: "count", Aliases: []string{"n"},
 			Usage: "list at most `N` transactions; 0 means all", DefaultText: "all; 10 with --tail"},
-		textFlag(&o.since, "from", "",
+		app.TextFlag(&o.since, "from", "",
 			"only transactions from the `MOMENT` on, including it: a tid, or a time as for recover --at"),
-		textFlag(&o.until, "to", "",
+		app.TextFlag(&o.until, "to", "",
 			"only transactions up to the `MOMENT`, including it; a shortened date means its end"),
-		listFlag(&o.oids, "oid", "only transactions that changed the object `OID`, as ZODB prints it (0x2a)"),
-		textFlag(&o.description, "description", "",
+		app.ListFlag(&o.oids, "oid", "only transactions that changed the object `OID`, as ZODB prints it (0x2a)"),
+		app.TextFlag(&o.description, "description", "",
 			"only transactions whose description contains `TEXT`: Zope writes a path there"),
-		boolFlag(&o.records, "records", "also list the data records of each transaction"),
-		boolFlag(&o.json, "json",
+		app.BoolFlag(&o.records, "records", "also list the data records of each transaction"),
+		app.BoolFlag(&o.JSON, "json",
 			"print a JSON object on each line: the transactions, then one of type \"end\" if the end was reached"),
-		o.storageFlag(), o.configFlag(),
+		o.StorageFlag(), o.ConfigFlag(),
 	}
 }
 
-func (o *inspectOptions) complete(line commandLine) error { return o.completeArguments(line) }
+func (o *inspectOptions) Complete(line app.CommandLine) error { return o.CompleteArguments(line) }
 
-func (o *inspectOptions) advisor() advisor { return o.advisorFor(cmp.Or(o.arguments...)) }
+func (o *inspectOptions) Advisor() app.Advisor { return o.AdvisorFor(cmp.Or(o.Arguments...)) }
 
-func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
-	in := inspection{json: o.json, records: o.records, description: o.description,
-		out: bufio.NewWriter(out.resultWriter()), limit: int64(o.count), isTerminal: isTerminal(out.stdout)}
-	if o.tail && !o.given["count"] {
-		in.limit = tailCount
+func runInspect(ctx context.Context, o *inspectOptions, out *ui.Console) error {
+	in := render.Inspection{JSON: o.JSON, Records: o.records, Description: o.description,
+		Out: bufio.NewWriter(out.ResultWriter()), Limit: int64(o.count), IsTerminal: ui.IsTerminal(out.Stdout)}
+	if o.tail && !o.Given["count"] {
+		in.Limit = tailCount
 	}
 	var err error
-	if in.from, in.to, err = o.bounds(out.logger()); err != nil {
+	if in.From, in.To, err = o.bounds(out.Logger()); err != nil {
 		return err
 	}
 	for _, s := range o.oids {
@@ -102,31 +105,31 @@ func runInspect(ctx context.Context, o *inspectOptions, out *console) error {
 		if err != nil {
 			return fault.New(fault.Usage, "inspect: --oid").Because(err)
 		}
-		in.oids = append(in.oids, oid)
+		in.Oids = append(in.Oids, oid)
 	}
-	f, kept, closer, err := diff.OpenData(o.arguments[0])
+	f, kept, closer, err := diff.OpenData(o.Arguments[0])
 	if err != nil {
-		return unreadable(o.arguments[0], err)
+		return unreadable(o.Arguments[0], err)
 	}
 	defer closer.Close()
-	in.file, in.kept = f, kept
+	in.File, in.Kept = f, kept
 	if o.tail {
-		err = in.backwards(ctx)
+		err = in.Backwards(ctx)
 	} else {
-		err = in.forwards(ctx)
+		err = in.Forwards(ctx)
 	}
-	if err == nil && in.shown == 0 && !o.json && isTerminal(out.stdout) { // no line for a script to count
-		fmt.Fprintln(in.out, "no transaction matches")
+	if err == nil && in.Shown == 0 && !o.JSON && ui.IsTerminal(out.Stdout) { // no line for a script to count
+		fmt.Fprintln(in.Out, "no transaction matches")
 	}
-	return unreadable(o.arguments[0], errors.Join(err, in.out.Flush()))
+	return unreadable(o.Arguments[0], errors.Join(err, in.Out.Flush()))
 }
 
 // bounds returns the first and the last tid that --from and --to select.
 func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err error) {
-	now, err := hostNow()
+	now, err := app.HostNow()
 	if to = ^to; err == nil && o.since != "" {
 		var v moment.Value
-		v, err = parseBound("--from", o.since, 0, now, log)
+		v, err = app.ParseBound("--from", o.since, 0, now, log)
 		from, _ = v.Span()
 		if err == nil && v.Before {
 			err = fault.New(fault.Usage, "inspect: --from does not take before:").
@@ -136,7 +139,7 @@ func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err
 	if err != nil || o.until == "" {
 		return from, to, err
 	}
-	v, err := parseBound("--to", o.until, from, now, log)
+	v, err := app.ParseBound("--to", o.until, from, now, log)
 	_, to = v.Span()
 	return from, to, err
 }

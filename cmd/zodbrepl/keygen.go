@@ -8,19 +8,21 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/keypipe"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/transport"
 	"zodbrepl/transport/encrypted"
 )
 
-func keygenCommand() *command {
-	return &command{
-		name:  "keygen",
-		usage: "create the keys for encrypted targets",
-		text: `Writes two files, which only their owner can read. It overwrites no key.
+func keygenCommand() *app.Command {
+	return &app.Command{
+		Name:  "keygen",
+		Usage: "create the keys for encrypted targets",
+		Text: `Writes two files, which only their owner can read. It overwrites no key.
 
 writer.key is for the master. With it the master ships, prunes and checks,
 but cannot decrypt a transaction or a blob. recovery.key decrypts everything:
@@ -31,24 +33,24 @@ With --recovery-key, it writes only the writer.key that belongs to that key.
 
 Select the key of one target with ?key=FILE in its URL. The setting key and
 --key are for all targets, and one that has plain backups refuses them.`,
-		example: "zodbrepl keygen -o keys",
-		usual:   "output recovery-key",
-		options: func() options { return &keygenOptions{} },
-		run:     each(runKeygen),
+		Example: "zodbrepl keygen -o keys",
+		Usual:   "output recovery-key",
+		Options: func() app.Options { return &keygenOptions{} },
+		Run:     app.Each(runKeygen),
 	}
 }
 
 type keygenOptions struct {
-	common
+	app.Common
 	output, recovery string
 }
 
-func (o *keygenOptions) flags() []cli.Flag {
+func (o *keygenOptions) Flags() []cli.Flag {
 	return []cli.Flag{
-		needed{textFlag(&o.output, "output o", "", "write writer.key and recovery.key into `DIR`, which is created")},
-		textFlag(&o.recovery, "recovery-key", "",
+		app.Needed{StringFlag: app.TextFlag(&o.output, "output o", "", "write writer.key and recovery.key into `DIR`, which is created")},
+		app.TextFlag(&o.recovery, "recovery-key", "",
 			"make no new keys, but derive writer.key again from the recovery.key in `FILE`"),
-		o.jsonFlag(),
+		o.JSONFlag(),
 	}
 }
 
@@ -59,12 +61,12 @@ type keygenDocument struct {
 	Recovery string `json:"recovery_key_path"`
 }
 
-func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
+func runKeygen(_ context.Context, o *keygenOptions, out *ui.Console) error {
 	if strings.Contains(o.output, "://") {
 		return fault.New(fault.Usage, "keygen: --output is a URL").Remedy("give a directory of this host")
 	}
 	dir := site.Absolute(o.output)
-	if o.given["recovery-key"] {
+	if o.Given["recovery-key"] {
 		return deriveWriterKey(o.recovery, dir, out)
 	}
 	key, err := encrypted.Generate(dir)
@@ -72,7 +74,7 @@ func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
 		return err
 	}
 	doc := keygenDocument{key.ID(), filepath.Join(dir, "writer.key"), filepath.Join(dir, "recovery.key")}
-	return out.report(doc, func(w io.Writer) {
+	return out.Report(doc, func(w io.Writer) {
 		plain.Fprintf(w, "created the keys with the id %s; both files are secret\n\n", doc.ID)
 		plain.Fprintf(w, "%s\n  Copy it to the master, for the user that runs the backups, and give its\n"+
 			"  path in the setting key. It cannot decrypt transactions or blobs.\n", doc.Writer)
@@ -87,8 +89,8 @@ func runKeygen(_ context.Context, o *keygenOptions, out *console) error {
 	})
 }
 
-func deriveWriterKey(recovery, dir string, out *console) error {
-	keypipe.Receive(recovery)
+func deriveWriterKey(recovery, dir string, out *ui.Console) error {
+	keyinput.Receive(recovery)
 	key, err := encrypted.ReadKey(recovery)
 	if err != nil {
 		return err
@@ -101,7 +103,7 @@ func deriveWriterKey(recovery, dir string, out *console) error {
 		return err
 	}
 	doc := keygenDocument{key.ID(), filepath.Join(dir, encrypted.WriterFile), site.Absolute(recovery)}
-	return out.report(doc, func(w io.Writer) {
+	return out.Report(doc, func(w io.Writer) {
 		plain.Fprintf(w, "derived %s, with the id %s; the file is secret\n", doc.Writer, doc.ID)
 	})
 }

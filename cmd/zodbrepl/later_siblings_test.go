@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
 )

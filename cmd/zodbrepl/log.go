@@ -12,19 +12,21 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/plain"
 )
 
-func logCommand() *command {
-	return &command{
-		name:  "log",
-		usage: "show the history of a repository, with its promotions",
-		text: `Every backup, promotion and handover is an entry in the log of the
+func logCommand() *app.Command {
+	return &app.Command{
+		Name:  "log",
+		Usage: "show the history of a repository, with its promotions",
+		Text: `Every backup, promotion and handover is an entry in the log of the
 repository. The name of an entry is its epoch and its number. A promotion
 begins the next epoch, and records the last entry that the promoted host had.
 Later entries of the old epoch are stale: they are not part of the history.
@@ -32,24 +34,24 @@ They stay in the repository.
 
 Without --entries, consecutive deltas share one line. Entries before a full
 backup may be missing: prune removed them, or they were never shipped there.`,
-		example:  "zodbrepl log -r /var/backups/zodb",
-		codes:    []int{4, 5},
-		usual:    "repository entries json storage",
-		is:       portable,
-		settings: "repository" + placeSettings,
-		options:  func() options { return &logOptions{} },
-		run:      each(runLog),
+		Example:  "zodbrepl log -r /var/backups/zodb",
+		Codes:    []int{4, 5},
+		Usual:    "repository entries json storage",
+		Is:       app.Portable,
+		Settings: "repository" + app.PlaceSettings,
+		Options:  func() app.Options { return &logOptions{} },
+		Run:      app.Each(runLog),
 	}
 }
 
 type logOptions struct {
-	common
+	app.Common
 	entries bool
 }
 
-func (o *logOptions) flags() []cli.Flag {
-	return o.withPlace(o.repositoryFlag(), boolFlag(&o.entries, "entries", "print a line for each delta, too"),
-		o.jsonFlag())
+func (o *logOptions) Flags() []cli.Flag {
+	return o.WithPlace(o.RepositoryFlag(), app.BoolFlag(&o.entries, "entries", "print a line for each delta, too"),
+		o.JSONFlag())
 }
 
 // loggedEntry is an entry of the log for people and programs.
@@ -81,8 +83,8 @@ type logDocument struct {
 	damaged error // of the first entries that are damaged; these are not among Entries
 }
 
-func runLog(ctx context.Context, o *logOptions, out *console) error {
-	place, err := o.open(o.repository, out.logger())
+func runLog(ctx context.Context, o *logOptions, out *ui.Console) error {
+	place, err := o.Open(o.Repository, out.Logger())
 	if err != nil {
 		return err
 	}
@@ -91,7 +93,7 @@ func runLog(ctx context.Context, o *logOptions, out *console) error {
 	if err != nil {
 		return err
 	}
-	err = out.report(doc, func(w io.Writer) { printHistory(w, doc, o.entries) })
+	err = out.Report(doc, func(w io.Writer) { printHistory(w, doc, o.entries) })
 	var last history.Name
 	if n := len(doc.Entries); n > 0 {
 		last = doc.Entries[n-1].Entry.Name
@@ -192,7 +194,7 @@ func printHistory(w io.Writer, doc logDocument, all bool) {
 			text += " (stale)"
 			stale = true
 		}
-		at := timeText(e.Created)
+		at := ui.TimeText(e.Created)
 		if e.Migrated && e.Kind == history.Begin {
 			at = history.Unrecorded
 		}

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 )
 
 func TestAWarningAtATerminalReadsLikeAnError(t *testing.T) {
@@ -13,9 +15,9 @@ func TestAWarningAtATerminalReadsLikeAnError(t *testing.T) {
 		"text": "level=WARN msg=lost storage=main",
 	} {
 		tty, shown := terminal(t)
-		c := console{stderr: tty, storage: "main"}
-		c.logFormat = format
-		c.logger().Warn("lost", "file", "a\n\x1b[2J", "next", "this\nor that")
+		c := ui.Console{Stderr: tty, Storage: "main"}
+		c.LogFormat = format
+		c.Logger().Warn("lost", "file", "a\n\x1b[2J", "next", "this\nor that")
 		require.Contains(t, strings.ReplaceAll(shown(), "\r", ""), want)
 	}
 }

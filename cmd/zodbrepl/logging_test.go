@@ -11,12 +11,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 )
 
 func TestAValueIsTheSameTextInJSON(t *testing.T) {
 	var out bytes.Buffer
-	slog.New(newHandler(&out, "json", slog.LevelInfo)).Info("current",
+	slog.New(ui.NewHandler(&out, "json", slog.LevelInfo)).Info("current",
 		"target", &url.URL{Scheme: "sftp", Host: "bms2", Path: "/x"},
 		"tid", filestorage.TID(1), "position", 4, "waiting", time.Minute, "address", &net.TCPAddr{Port: 80})
 	var line map[string]any
@@ -42,12 +43,12 @@ func TestNoPasswordIsShown(t *testing.T) {
 		for _, f := range flagsOf(c) {
 			switch name := f.Names()[0]; name {
 			case "repository", "from", "to", "ship":
-				args := append([]string{c.name, "--log-level=debug", "--log-format=json"}, required[c.name]...)
+				args := append([]string{c.Name, "--log-level=debug", "--log-format=json"}, required[c.Name]...)
 				hides(append(args, "--"+name+"="+place)...)
 				hides(append(args, place)...)
-				code, stdout, stderr := runHere(t, c.name, place, "--json") // some take it for a missing file
-				require.NotZero(t, code, c.name)
-				require.NotContains(t, stdout+stderr, "secret", c.name)
+				code, stdout, stderr := runHere(t, c.Name, place, "--json") // some take it for a missing file
+				require.NotZero(t, code, c.Name)
+				require.NotContains(t, stdout+stderr, "secret", c.Name)
 			}
 		}
 	}

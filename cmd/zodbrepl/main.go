@@ -14,10 +14,12 @@ import (
 	"os"
 	"runtime"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/daemon"
+	"zodbrepl/cmd/zodbrepl/internal/journald"
+	"zodbrepl/cmd/zodbrepl/internal/supervise"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/journald"
-	"zodbrepl/internal/supervise"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/transport"
 )
 
@@ -31,12 +33,12 @@ var program = runUntil
 // main runs the program under supervision, and ends the process with its exit code.
 func main() {
 	if os.Getenv("GOGC") == "" {
-		collectLater()
+		daemon.CollectLater()
 	}
 	commit = buildCommit()
 	ended := make(chan int)
 	go func() {
-		ended <- supervise.Run(os.Args, supervision(os.Args), func(ctx context.Context) int {
+		ended <- supervise.Run(os.Args, app.Supervision(os.Args), func(ctx context.Context) int {
 			return program(ctx, os.Args, os.Stdout, journald.Stderr())
 		})
 	}()
@@ -45,11 +47,11 @@ func main() {
 
 // runUntil returns the exit code. Only here an error becomes one. A signal ends ctx.
 func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	args = commandFirst(args)
-	switch c := commandOf(args); {
-	case c.ownShortHelp != "":
+	args = app.CommandFirst(args)
+	switch c := app.CommandOf(args); {
+	case c.OwnShortHelp != "":
 		return runRepozo(ctx, args[2:], stdout, stderr)
-	case c.is.has(plugIn):
+	case c.Is.Has(app.PlugIn):
 		return checkMain(ctx, args, stdout)
 	}
 	if len(args) == 3 && args[1] == "syncfs" { // not for people: ship runs it on the other host
@@ -66,11 +68,11 @@ func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 
 // execute runs a command line, and prints its error.
 func execute(ctx context.Context, args []string, stdout, stderr io.Writer) error {
-	r, err := newRequest(ctx, args, stdout, stderr)
-	if err == nil && r.command != nil {
-		err = r.command.run(ctx, r)
-	} else if r.isService {
+	r, err := app.NewRequest(ctx, args, stdout, stderr)
+	if err == nil && r.Command != nil {
+		err = r.Command.Run(ctx, r)
+	} else if r.IsService {
 		err = asService(ctx, err)
 	}
-	return r.fail(ctx, err)
+	return r.Fail(ctx, err)
 }

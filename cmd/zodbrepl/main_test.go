@@ -25,11 +25,12 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/fixtures/fixturetest"
-	"zodbrepl/internal/nice"
 	"zodbrepl/internal/notify"
+	"zodbrepl/internal/sys/lowimpact"
 )
 
 // The test binary is also the programs that the scripts in testdata/script run: started as zodbrepl or repozo, it is
@@ -67,15 +68,15 @@ func withoutAWS(env []string) []string {
 // on a busy machine a healthy step may take longer than any of them. A script that waits for one of them to expire
 // sets REAL_TIME_LIMITS.
 func liftTimeLimits() {
-	for _, limit := range []*time.Duration{&adviceLimit, &reportedLimit, &shortPatience} {
+	for _, limit := range []*time.Duration{&app.AdviceLimit, &app.ReportedLimit, &app.ShortPatience} {
 		*limit = patience
 	}
-	signalGrace = 2 * patience // a command that does not end by itself fails its test
-	adjustLimits = func(c *notify.Config) {
+	app.SignalGrace = 2 * patience // a command that does not end by itself fails its test
+	app.AdjustLimits = func(c *notify.Config) {
 		c.Hooks.Grace, c.Hooks.Farewell, c.PostLimit, c.PostPause = patience, patience, patience, time.Millisecond
 	}
 	// A backup with a tenth of its share of a busy machine would not beat even those.
-	applyNice = func(nice.Level) error { return nil }
+	app.ApplyNice = func(lowimpact.Priority) error { return nil }
 }
 
 // cronMain runs a command line as cron does, and prints all output: cron sends a mail if there is any.

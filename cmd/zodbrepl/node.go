@@ -7,12 +7,14 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -20,7 +22,7 @@ import (
 
 // nodeOptions name a node and its limits, for status, check and serve.
 type nodeOptions struct {
-	common
+	app.Common
 	targets                                        []string
 	maxAge, maxLag                                 time.Duration
 	maxDrillAge, maxVerifyAge, minFree, minFreeFor string
@@ -30,30 +32,30 @@ type nodeOptions struct {
 
 func (o *nodeOptions) nodeFlags() []cli.Flag {
 	return []cli.Flag{
-		o.dataFlag("the node's `DATA.FS`").StringFlag, // not needed: a host may see a repository only
-		textFlag(&o.from, "from", "",
+		o.DataFlag("the node's `DATA.FS`").StringFlag, // not needed: a host may see a repository only
+		app.TextFlag(&o.From, "from", "",
 			"the `REPOSITORY` that a standby follows; by default the one that watch followed"),
-		textFlag(&o.blobs, "blobs", "", "the blob directory `DIR` of the Data.fs"),
-		timeFlag(&o.maxAge, "max-age", 15*time.Minute,
+		app.TextFlag(&o.Blobs, "blobs", "", "the blob directory `DIR` of the Data.fs"),
+		app.TimeFlag(&o.maxAge, "max-age", 15*time.Minute,
 			"CRITICAL when a transaction older than `TIME` is missing from a repository"),
-		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
+		app.TimeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
 			"CRITICAL when the lag of a standby exceeds `TIME`"),
-		textFlag(&o.maxDrillAge, "max-drill-age", "",
-			"CRITICAL when no zodbrepl drill has succeeded within `AGE`: 30d"+inMonths+
+		app.TextFlag(&o.maxDrillAge, "max-drill-age", "",
+			"CRITICAL when no zodbrepl drill has succeeded within `AGE`: 30d"+app.InMonths+
 				". By default there is no limit"),
-		textFlag(&o.maxVerifyAge, "max-verify-age", "", "CRITICAL when zodbrepl verify --max-time has not read the "+
-			"whole repository within `AGE`"+inMonths+". By default there is no limit"),
-		textFlag(&o.maxAuditAge, "max-audit-age", "", "WARNING when no backup or shipment has audited the repository "+
-			"or a target within `AGE`"+inMonths+". By default there is no limit"),
-		textFlag(&o.maxCopyVerifyAge, "max-copy-verify-age", "", "WARNING when zodbrepl verify has made no progress "+
-			"in the repository or a target within `AGE`"+inMonths+". By default there is no limit"),
-		textFlag(&o.minFree, "min-free", "1G",
+		app.TextFlag(&o.maxVerifyAge, "max-verify-age", "", "CRITICAL when zodbrepl verify --max-time has not read the "+
+			"whole repository within `AGE`"+app.InMonths+". By default there is no limit"),
+		app.TextFlag(&o.maxAuditAge, "max-audit-age", "", "WARNING when no backup or shipment has audited the repository "+
+			"or a target within `AGE`"+app.InMonths+". By default there is no limit"),
+		app.TextFlag(&o.maxCopyVerifyAge, "max-copy-verify-age", "", "WARNING when zodbrepl verify has made no progress "+
+			"in the repository or a target within `AGE`"+app.InMonths+". By default there is no limit"),
+		app.TextFlag(&o.minFree, "min-free", "1G",
 			"CRITICAL when a disk with a repository has less than `SIZE` free: 500M, 20G"),
-		textFlag(&o.minFreeFor, "min-free-for", "7d",
+		app.TextFlag(&o.minFreeFor, "min-free-for", "7d",
 			"WARNING when a disk with a repository will be full within `AGE`, at the growth rate of the last days"+
-				inMonths),
-		textFlag(&o.repository, "repository r", "", "the `REPOSITORY` that a master backs up into"),
-		listFlag(&o.targets, "target", "a `TARGET` that a master ships to"),
+				app.InMonths),
+		app.TextFlag(&o.Repository, "repository r", "", "the `REPOSITORY` that a master backs up into"),
+		app.ListFlag(&o.targets, "target", "a `TARGET` that a master ships to"),
 	}
 }
 
@@ -62,10 +64,10 @@ var nameNodeStep = fault.Text("give --data with the path of Data.fs, or write a 
 
 // mustNameNode returns an error unless the options name a node, or else a repository alone.
 func (o *nodeOptions) mustNameNode() error {
-	if o.data != "" || o.repository != "" && o.from == "" {
+	if o.Data != "" || o.Repository != "" && o.From == "" {
 		return nil
 	}
-	return fault.New(fault.Usage, "%s: --data is required", o.command).
+	return fault.New(fault.Usage, "%s: --data is required", o.Command).
 		Remedy("%s", nameNodeStep)
 }
 
@@ -73,7 +75,7 @@ func (o *nodeOptions) limits(at time.Time) (monitor.Limits, error) {
 	limits := monitor.Limits{Age: o.maxAge, Lag: o.maxLag}
 	var err error
 	if limits.Free, err = transport.ParseRate(o.minFree); err != nil {
-		return limits, fault.New(fault.Usage, "%s: --min-free %q", o.command, o.minFree).Because(err)
+		return limits, fault.New(fault.Usage, "%s: --min-free %q", o.Command, o.minFree).Because(err)
 	}
 	for limit, age := range map[*time.Duration]string{&limits.Drill: o.maxDrillAge, &limits.Verified: o.maxVerifyAge,
 		&limits.Audited: o.maxAuditAge, &limits.CopyVerified: o.maxCopyVerifyAge, &limits.Full: o.minFreeFor} {
@@ -88,18 +90,6 @@ func (o *nodeOptions) limits(at time.Time) (monitor.Limits, error) {
 	return limits, nil
 }
 
-// checked is the result of check for one database.
-type checked struct {
-	Storage string `json:"storage,omitempty"`
-	monitor.Verdict
-	// TakeOver: one CRITICAL finding of the preflight is that the first backup needs --take-over.
-	TakeOver bool `json:"needs_take_over,omitempty"`
-
-	status *monitor.Status // nil: it could not be read
-	err    error           // why
-	label  string          // the database in the metrics
-}
-
 // observed is a node whose status a command reads.
 type observed struct {
 	*nodeOptions
@@ -108,8 +98,8 @@ type observed struct {
 }
 
 // read reads the status and judges it. The error is one of the options: a status that cannot be read is a result.
-func (o observed) read(ctx context.Context) (checked, error) {
-	result := checked{Storage: o.storage, label: o.label()}
+func (o observed) read(ctx context.Context) (render.Checked, error) {
+	result := render.Checked{Storage: o.Storage, Label: o.Label()}
 	at, err := clock.Now()
 	if err != nil {
 		return result, err
@@ -119,46 +109,46 @@ func (o observed) read(ctx context.Context) (checked, error) {
 		return result, err
 	}
 	if s, err := o.readStatus(ctx); err != nil {
-		result.err, result.Verdict = err, monitor.UnreadableVerdict(err)
+		result.Err, result.Verdict = err, monitor.UnreadableVerdict(err)
 	} else {
-		result.status, result.Verdict = &s, s.Check(limits, at)
-		if dir := o.db.Repository.Local(); dir != "" && !o.is.has(serves) {
+		result.Status, result.Verdict = &s, s.Check(limits, at)
+		if dir := o.DB.Repository.Local(); dir != "" && !o.Is.Has(app.Serves) {
 			s.KeepFindings(ctx, o.log, backend.Dir(dir))
 		}
 	}
-	complete := o.advisor().complete
-	if result.MapCommands(complete); result.status != nil {
-		result.status.MapCommands(complete)
+	complete := o.Advisor().Complete
+	if result.MapCommands(complete); result.Status != nil {
+		result.Status.MapCommands(complete)
 	}
 	return result, nil
 }
 
 // readStatus asks each place for a short time only.
 func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) {
-	if _, err := o.connect(o.log); err != nil {
+	if _, err := o.Connect(o.log); err != nil {
 		return s, err
 	}
-	status := monitor.StatusOptions{Data: o.data, Blobs: o.blobs}
-	for i, where := range append([]site.Address{o.db.Repository}, o.db.Targets...) {
+	status := monitor.StatusOptions{Data: o.Data, Blobs: o.Blobs}
+	for i, where := range append([]site.Address{o.DB.Repository}, o.DB.Targets...) {
 		if i == 0 && where.Name == "" {
 			continue
 		}
-		place, err := o.openBriefly(ctx, where, o.probes, o.log)
+		place, err := o.OpenBriefly(ctx, where, o.probes, o.log)
 		if err != nil {
 			return s, err
 		}
 		defer place.Close()
 		status.Places = append(status.Places, monitor.Place{Source: place, Local: where.Local()})
 	}
-	from, st, err := o.db.Followed()
+	from, st, err := o.DB.Followed()
 	if err != nil && !o.offline {
 		return s, err
 	}
 	if from.Name != "" && !o.offline {
 		if st.Role != node.Standby {
-			from = from.Among(o.db.Targets...) // a master may no longer have the key with which it followed
+			from = from.Among(o.DB.Targets...) // a master may no longer have the key with which it followed
 		}
-		place, err := o.openBriefly(ctx, from, o.probes, o.log)
+		place, err := o.OpenBriefly(ctx, from, o.probes, o.log)
 		if err != nil {
 			return s, err
 		}

@@ -19,7 +19,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/notify"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // secret is the part of a URL that nobody may read in a log.

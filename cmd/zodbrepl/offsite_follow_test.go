@@ -12,7 +12,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // The hosts share a directory, and each handover leaves the off-site target without the last increments.

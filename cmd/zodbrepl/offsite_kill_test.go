@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/s3test"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // storedParts returns the numbers of the parts that the bucket has accepted.

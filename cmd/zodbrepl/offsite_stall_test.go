@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/s3test"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // On a full link, some connection is always waiting to retransmit.

@@ -16,10 +16,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/s3test"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport"
 )
 
@@ -255,7 +256,7 @@ func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
 		live := s.start("backup --live A -r repo --ship WRITE --http 127.0.0.1:0")
 		watch := s.start("watch B --from READ --accept-handover --interval 50ms --node-name b")
 		s.run(0, "wait --from WRITE -f a/Data.fs")
-		until(t, "a journal", func() bool { return isPresent("repo/journal") })
+		until(t, "a journal", func() bool { return app.IsPresent("repo/journal") })
 		s.upload(2, "second")
 		s.run(0, "wait --from WRITE -f a/Data.fs")
 		s.requireRecovered("-r READ")

@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/render"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -28,27 +30,27 @@ func TestANextStepHasALineForEachAlternative(t *testing.T) {
 		{"nor one in an argument", fault.Run("list", "-r", "a\nb").String(), []string{`zodbrepl list -r 'a'$'\n''b'`}},
 		{"a terminal gets no commands", "a\rb\x1b", []string{`a\x0db\x1b`}},
 	} {
-		t.Run(c.name, func(t *testing.T) { require.Equal(t, c.want, nextLines(c.next)) })
+		t.Run(c.name, func(t *testing.T) { require.Equal(t, c.want, ui.NextLines(c.next)) })
 	}
 }
 
 func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 	next := fault.Stepf("first %s\nsecond", "/a\nOK").String()
-	found := []checked{{Verdict: monitor.Verdict{Level: monitor.Critical, Summary: "bad\nOK",
+	found := []render.Checked{{Verdict: monitor.Verdict{Level: monitor.Critical, Summary: "bad\nOK",
 		Findings: []monitor.Finding{{Level: monitor.Critical, Text: "bad\nOK", Next: next}}}}}
 	var check, promoted, rejoined strings.Builder
 	printChecked(&check, monitor.Critical, found)
 	require.True(t, strings.HasPrefix(check.String(), "ZODBREPL CRITICAL - bad\\x0aOK\nCRITICAL - bad\\x0aOK\n"))
 	var promotion standby.PromoteResult
 	promotion.Blobs, promotion.BlobCheck = &node.Blobs{}, &standby.BlobCheck{Next: next}
-	printBlobs(&promoted, promotion)
+	render.PrintBlobs(&promoted, promotion)
 	printRejoin(&rejoined, rejoin.Result{Way: rejoin.Nothing, Next: next})
 	for _, c := range []struct{ name, text, label string }{
 		{"check", check.String(), "  next: "},
 		{"promote", promoted.String(), "  next: "},
 		{"rejoin", rejoined.String(), "next: "},
-		{"a finding of status", screen{}.text(findingRows(found)), "next       "},
-		{"a condition of status", screen{}.text(conditionRows(node.Condition{Next: next}, false,
+		{"a finding of status", ui.Screen{}.Text(render.FindingRows(found)), "next       "},
+		{"a condition of status", ui.Screen{}.Text(render.ConditionRows(node.Condition{Next: next}, false,
 			time.Time{})), "next       "},
 	} {
 		require.Contains(t, c.text, "\n"+c.label+"first '/a'$'\\n''OK'\n"+c.label+"second\n", c.name)

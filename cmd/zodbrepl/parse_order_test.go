@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
 )
 
 func typedLine(line string) (code int, output string) {
@@ -48,9 +50,9 @@ func TestOptionsMayStandAnywhere(t *testing.T) {
 		"--dry-run=false prune":        "prune [{dry-run [false]}] []",
 		"--config A status --config B": "status [{config [B]}] []",
 	} {
-		line, err := parse(commandFirst(strings.Fields("zodbrepl "+typed)), io.Discard, io.Discard)
+		line, err := app.Parse(app.CommandFirst(strings.Fields("zodbrepl "+typed)), io.Discard, io.Discard)
 		if assert.NoError(t, err, typed) {
-			assert.Equal(t, want, fmt.Sprint(line.command.name+" ", line.given, line.arguments), typed)
+			assert.Equal(t, want, fmt.Sprint(line.Command.Name+" ", line.Given, line.Arguments), typed)
 		}
 	}
 }
@@ -95,13 +97,13 @@ func TestACommandAfterItsOptionsKeepsItsOwnRules(t *testing.T) {
 		assert.Equal(t, 3, code, typed)
 		assert.Contains(t, output, "ZODBREPL UNKNOWN - ", typed)
 	}
-	of := func(line string) any { return supervision(strings.Fields(line)) }
+	of := func(line string) any { return app.Supervision(strings.Fields(line)) }
 	assert.Equal(t, of("zodbrepl watch"), of("zodbrepl --storage check watch"))
 	assert.Equal(t, of("zodbrepl backup --live"), of("zodbrepl --live backup"))
 	assert.Equal(t, of("zodbrepl repozo"), of("repozo -v watch"))
 }
 
 func TestAnArgumentInBracketsIsOptional(t *testing.T) {
-	c := command{arguments: []string{"A", "[B|C]"}}
-	require.Equal(t, []bool{false, true, true, false}, []bool{c.takes(0), c.takes(1), c.takes(2), c.takes(3)})
+	c := app.Command{Arguments: []string{"A", "[B|C]"}}
+	require.Equal(t, []bool{false, true, true, false}, []bool{c.Takes(0), c.Takes(1), c.Takes(2), c.Takes(3)})
 }

@@ -7,18 +7,19 @@ import (
 	"runtime/debug"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/timeout"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/monitor"
 )
 
 // pastReader reads what only the page shows of a database. It has a connection of its own.
 // It takes turns with the readings of the status, and lets them pass between the chains of a long history.
-func pastReader(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger, t turn) *monitor.PastReader {
+func pastReader(ctx context.Context, c *app.Common, probes *timeout.Probes, log *slog.Logger, t turn) *monitor.PastReader {
 	return &monitor.PastReader{Read: func() monitor.Past {
 		release := t.take()
 		defer func() { release() }()
@@ -36,9 +37,9 @@ func pastReader(ctx context.Context, c *common, probes *timeout.Probes, log *slo
 
 // searchedRepository opens the repository for a search on the page. The commands of its rows name the repository, not
 // the database: with --storage, a recovery would run the configured hooks and use the live blob directory.
-func searchedRepository(c *common, probes *timeout.Probes, log *slog.Logger) monitor.OpenRepository {
+func searchedRepository(c *app.Common, probes *timeout.Probes, log *slog.Logger) monitor.OpenRepository {
 	return func(ctx context.Context) (backend.Place, []string, error) {
-		where, err := c.db.Current()
+		where, err := c.DB.Current()
 		if err != nil {
 			return nil, nil, err
 		}
@@ -46,50 +47,50 @@ func searchedRepository(c *common, probes *timeout.Probes, log *slog.Logger) mon
 			return nil, nil, fault.New(fault.Usage, "no repository is known for this database").
 				Remedy("give the repository with --repository, or in the configuration")
 		}
-		place, err := c.openBriefly(ctx, where, probes, log)
-		return place, c.shownOptions(where), err
+		place, err := c.OpenBriefly(ctx, where, probes, log)
+		return place, shownOptions(c, where), err
 	}
 }
 
 // shownOptions returns the options that select a repository in a command on the page.
-func (c *common) shownOptions(where site.Address) []string {
+func shownOptions(c *app.Common, where site.Address) []string {
 	// A directory is absolute, as the command is pasted in another one.
 	options := []string{"-r", cmp.Or(where.Local(), plain.WithoutPassword(where.String()))}
-	if where.Local() == "" && c.sshCommand.given {
-		options = append(options, "--ssh-command", c.shownSSHCommand())
+	if where.Local() == "" && c.SSHCommand.Given {
+		options = append(options, "--ssh-command", c.ShownSSHCommand())
 	}
 	return options
 }
 
-func readPast(ctx context.Context, c *common, probes *timeout.Probes, log *slog.Logger,
+func readPast(ctx context.Context, c *app.Common, probes *timeout.Probes, log *slog.Logger,
 	pause backend.Progress) (monitor.Past, error) {
-	where, err := c.db.Current()
+	where, err := c.DB.Current()
 	if err != nil {
 		return monitor.Past{}, err
 	}
 	var next retention.Options // of what another host has shipped here, that one decides
 	if where.Name == "" {
-		return monitor.SkimPast(ctx, c.data, nil, next, time.Now()), nil
+		return monitor.SkimPast(ctx, c.Data, nil, next, time.Now()), nil
 	}
-	place, err := c.openBriefly(ctx, where, probes, log)
+	place, err := c.OpenBriefly(ctx, where, probes, log)
 	if err != nil {
 		return monitor.Past{}, err
 	}
 	defer place.Close()
-	if where == c.db.Repository {
+	if where == c.DB.Repository {
 		next, err = nextPrune(c)
 		next.Progress = pause
 	}
-	return monitor.SkimPast(ctx, c.data, place, next, time.Now()), err
+	return monitor.SkimPast(ctx, c.Data, place, next, time.Now()), err
 }
 
 // nextPrune returns what zodbrepl prune would keep now of the repository of a command; without a Keep if nothing says
 // what to keep.
-func nextPrune(c *common) (retention.Options, error) {
-	o, err := pruneOptionsFor(c, c.db.Repository)
+func nextPrune(c *app.Common) (retention.Options, error) {
+	o, err := pruneOptionsFor(c, c.DB.Repository)
 	if err != nil {
 		return retention.Options{}, err
 	}
-	o.dryRun = true
+	o.DryRun = true
 	return o.policy()
 }

@@ -13,10 +13,10 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/patch"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/internal/zodb/patch"
 	"zodbrepl/transport"
 )
 

@@ -15,7 +15,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/transport"
 )

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
 )
 
 func TestASuffixBehindAPathNamesWhatLiesBesideIt(t *testing.T) {
@@ -28,10 +30,10 @@ func TestASuffixBehindAPathNamesWhatLiesBesideIt(t *testing.T) {
 		root + "/link/../x/": root + "/mnt/x",
 		"../link/..":         root + "/mnt",
 	} {
-		got, err := cleanPath(path)
+		got, err := app.CleanPath(path)
 		require.NoError(t, err, path)
 		require.Equal(t, want, got, path)
 	}
-	_, err = cleanPath("missing/../disk")
+	_, err = app.CleanPath("missing/../disk")
 	require.ErrorIs(t, err, os.ErrNotExist)
 }

@@ -10,11 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/origin"
-	"zodbrepl/internal/straykey"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -22,9 +24,9 @@ import (
 )
 
 // preflight runs check --preflight for one database.
-func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, error) {
-	result := checked{Storage: o.storage}
-	if o.data == "" {
+func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Checked, error) {
+	result := render.Checked{Storage: o.Storage}
+	if o.Data == "" {
 		return result, fault.New(fault.Usage, "check --preflight: --data is required").
 			Remedy("give the Data.fs that this host has, or will have as a standby")
 	}
@@ -32,24 +34,24 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 	if err != nil {
 		return result, err
 	}
-	to, err := o.connect(log)
+	to, err := o.Connect(log)
 	if err != nil {
 		return result, err
 	}
-	to.Timeout, to.WriteTimeout = shortPatience, shortPatience
-	to.SSH.Timing = ssh.Timing{Handshake: shortPatience, Stall: shortPatience}
-	data, err := filepath.Abs(o.data)
+	to.Timeout, to.WriteTimeout = app.ShortPatience, app.ShortPatience
+	to.SSH.Timing = ssh.Timing{Handshake: app.ShortPatience, Stall: app.ShortPatience}
+	data, err := filepath.Abs(o.Data)
 	if err != nil {
 		return result, err
 	}
-	p := monitor.PreflightOptions{Data: data, Blobs: o.blobs, Repository: o.db.Repository.Name, From: o.db.From.Name,
-		Free: limits.Free, Limit: 2 * shortPatience}
-	for _, target := range o.db.Targets {
+	p := monitor.PreflightOptions{Data: data, Blobs: o.Blobs, Repository: o.DB.Repository.Name, From: o.DB.From.Name,
+		Free: limits.Free, Limit: 2 * app.ShortPatience}
+	for _, target := range o.DB.Targets {
 		p.Targets = append(p.Targets, target.Name)
 	}
-	from, st, _ := o.db.Followed() // Preflight reports the error
-	isMaster := st.Role != node.Standby && o.repository != "" && isPresent(data)
-	given := append(slices.Clone(o.db.Targets), o.db.From, o.db.Repository)
+	from, st, _ := o.DB.Followed() // Preflight reports the error
+	isMaster := st.Role != node.Standby && o.Repository != "" && app.IsPresent(data)
+	given := append(slices.Clone(o.DB.Targets), o.DB.From, o.DB.Repository)
 	if !isMaster { // it reads with its own key, also what is a target
 		given = slices.Insert(given, 0, from)
 	}
@@ -67,7 +69,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 			mu.Unlock()
 		}
 		if err == nil && to.MayBegin {
-			err = straykey.RefuseNew(ctx, place, a.String())
+			err = keyinput.RefuseStray(ctx, place, a.String())
 		}
 		return place, a.Local(), err
 	}
@@ -75,13 +77,13 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 	p.Shares = func(ctx context.Context, where string) (bool, error) {
 		shares, err := transport.Shares(ctx, asPromoted(st, transport.ContinueOptions{Data: data, Connect: to,
 			Repository: backend.Dir(p.Repository)}), where)
-		takeOver.CompareAndSwap(false, errors.Is(err, origin.ErrOtherMaster))
+		takeOver.CompareAndSwap(false, errors.Is(err, continuity.ErrOtherMaster))
 		return shares, err
 	}
-	p.Known = append(configFindings(ctx, &o.common), tryNotifications(ctx, &o.common)...)
+	p.Known = append(configFindings(ctx, &o.Common), tryNotifications(ctx, &o.Common)...)
 	result.Verdict = monitor.Preflight(ctx, p)
 	result.TakeOver = takeOver.Load() && result.Level >= monitor.Critical
-	result.MapCommands(o.advisor().complete)
+	result.MapCommands(o.Advisor().Complete)
 	mu.Lock()
 	defer mu.Unlock()
 	for _, place := range places {
@@ -91,13 +93,13 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (checked, 
 }
 
 // configFindings returns what config check warns of for the database of the command.
-func configFindings(ctx context.Context, c *common) (found []monitor.Finding) {
-	if c.file == nil {
+func configFindings(ctx context.Context, c *app.Common) (found []monitor.Finding) {
+	if c.File == nil {
 		return nil
 	}
-	for _, o := range c.file.oddities(ctx) {
-		if o.storage == c.storage && !o.missing { // what is missing is found where it is needed
-			found = append(found, monitor.Finding{Level: monitor.Warning, Text: c.file.path + ": " + o.text})
+	for _, o := range c.File.Oddities(ctx) {
+		if o.Storage == c.Storage && !o.Missing { // what is missing is found where it is needed
+			found = append(found, monitor.Finding{Level: monitor.Warning, Text: c.File.Path + ": " + o.Text})
 		}
 	}
 	return found

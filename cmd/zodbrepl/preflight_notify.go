@@ -5,14 +5,15 @@ import (
 	"context"
 	"log/slog"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/hook"
 	"zodbrepl/internal/notify"
+	"zodbrepl/internal/notify/hook"
 	"zodbrepl/restore/monitor"
 )
 
 // tryNotifications sends a test to each receiver that any command would notify about the database, once.
-func tryNotifications(ctx context.Context, o *common) (found []monitor.Finding) {
+func tryNotifications(ctx context.Context, o *app.Common) (found []monitor.Finding) {
 	tried := map[string]bool{"": true}
 	once := func(receiver string) string {
 		if tried[receiver] {
@@ -21,20 +22,20 @@ func tryNotifications(ctx context.Context, o *common) (found []monitor.Finding) 
 		tried[receiver] = true
 		return receiver
 	}
-	for _, command := range namesWith(pings) {
-		other, err := resolve[options](findCommand(command), o)
+	for _, command := range app.NamesWith(app.Pings) {
+		other, err := app.Resolve[app.Options](app.FindCommand(command), o)
 		if err != nil {
 			return append(found, monitor.Finding{Level: monitor.Critical, Text: err.Error(), Next: fault.Next(err)})
 		}
-		c := other.shared()
+		c := other.Shared()
 		config := notify.Config{Operation: "check", Version: version, Terminal: true,
-			Webhook: once(cmp.Or(o.webhook, c.webhook)), Command: once(cmp.Or(o.notify, c.notify)),
-			Ping: once(cmp.Or(o.ping, c.ping)),
-			Hooks: &hook.Runner{Storage: o.storage, Data: o.data, Repository: o.repository, Timeout: c.hookTimeout,
+			Webhook: once(cmp.Or(o.Webhook, c.Webhook)), Command: once(cmp.Or(o.Notify, c.Notify)),
+			Ping: once(cmp.Or(o.Ping, c.Ping)),
+			Hooks: &hook.Runner{Storage: o.Storage, Data: o.Data, Repository: o.Repository, Timeout: c.HookTimeout,
 				Log: slog.New(slog.DiscardHandler)}}
-		adjustLimits(&config)
+		app.AdjustLimits(&config)
 		for _, t := range notify.New(ctx, config).Try(ctx) {
-			found = append(found, trialFinding(t, command, o.ping != ""))
+			found = append(found, trialFinding(t, command, o.Ping != ""))
 		}
 	}
 	return found

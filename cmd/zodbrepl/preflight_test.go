@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/ssh"
 
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 func TestAPreflightTriesTheConnection(t *testing.T) {

@@ -11,22 +11,25 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 )
 
-func promoteCommand() *command {
-	return &command{
-		name:  "promote",
-		usage: "make a standby the master",
-		text: `Closes the epoch of the old master in the repository, so that the old master
+func promoteCommand() *app.Command {
+	return &app.Command{
+		Name:  "promote",
+		Usage: "make a standby the master",
+		Text: `Closes the epoch of the old master in the repository, so that the old master
 can add nothing there. Applies every increment that has arrived, writes
 Data.fs.index, begins the next epoch, records the role, releases the lock and
 runs the --exec command. A running watch exits by itself, and from then on
@@ -47,21 +50,21 @@ copy.
 
 A ZEO client whose cache is newer than the last transaction refuses to
 connect until its cache file is removed.`,
-		example:    "zodbrepl promote --data /srv/zeo/Data.fs --exec 'systemctl start zeo'",
-		codes:      []int{3, 4, 5, 6, 75},
-		usual:      "data exec from most-advanced storage",
-		use:        site.Follows | site.Promotes | site.Decrypts,
-		is:         hooked | notifies | changesRole,
-		selectedBy: "blobs",
-		unchanged:  noLoss,
-		settings:   "data from blobs exec drain-limit" + placeSettings,
-		options:    func() options { return &promoteOptions{} },
-		run:        eachWithResult(runPromote),
+		Example:    "zodbrepl promote --data /srv/zeo/Data.fs --exec 'systemctl start zeo'",
+		Codes:      []int{3, 4, 5, 6, 75},
+		Usual:      "data exec from most-advanced storage",
+		Use:        site.Follows | site.Promotes | site.Decrypts,
+		Is:         app.Hooked | app.Notifies | app.ChangesRole,
+		SelectedBy: "blobs",
+		Unchanged:  app.NoLoss,
+		Settings:   "data from blobs exec drain-limit" + app.PlaceSettings,
+		Options:    func() app.Options { return &promoteOptions{} },
+		Run:        app.EachWithResult(runPromote),
 	}
 }
 
 type promoteOptions struct {
-	common
+	app.Common
 	noDrain, mostAdvanced bool
 	ignoreLater           bool
 	drainLimit, wait      time.Duration
@@ -69,35 +72,35 @@ type promoteOptions struct {
 	exec                  string
 }
 
-func (o *promoteOptions) flags() []cli.Flag {
-	return o.withPlace(
-		o.dataFlag("the standby's `DATA.FS`"),
-		textFlag(&o.from, "from", "",
+func (o *promoteOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		o.DataFlag("the standby's `DATA.FS`"),
+		app.TextFlag(&o.From, "from", "",
 			"first apply everything in this `REPOSITORY`; by default the one that watch followed"),
-		textFlag(&o.blobs, "blobs", "", "the blob directory `DIR` of this host, if no watch has filled one"),
-		boolFlag(&o.noDrain, "no-drain",
+		app.TextFlag(&o.Blobs, "blobs", "", "the blob directory `DIR` of this host, if no watch has filled one"),
+		app.BoolFlag(&o.noDrain, "no-drain",
 			"promote the standby as it is: apply nothing, and keep the transactions that a ZEO server has committed "+
 				"to it by mistake"),
-		boolFlag(&o.mostAdvanced, "most-advanced", "refuse if another standby has more transactions"),
-		boolFlag(&o.ignoreLater, "ignore-later-formats",
+		app.BoolFlag(&o.mostAdvanced, "most-advanced", "refuse if another standby has more transactions"),
+		app.BoolFlag(&o.ignoreLater, "ignore-later-formats",
 			"promote without the entries and journals that a newer zodbrepl has written in a later format"),
-		timeFlag(&o.drainLimit, "drain-limit", standby.DefaultDrainLimit,
+		app.TimeFlag(&o.drainLimit, "drain-limit", standby.DefaultDrainLimit,
 			"read the repository for at most `TIME`, then promote without the rest of it"),
-		timeFlag(&o.outageLimit, "outage-limit", 0,
+		app.TimeFlag(&o.outageLimit, "outage-limit", 0,
 			"wait at most `TIME` for an unreachable repository; by default until --drain-limit"),
-		textFlag(&o.repository, "repository r", "",
+		app.TextFlag(&o.Repository, "repository r", "",
 			"on a master whose successor was lost during a handover: the `DIR` of its own repository"),
-		textFlag(&o.exec, "exec", "", "the shell `COMMAND` that starts the ZEO server, run at the end"),
-		timeFlag(&o.wait, "wait", standby.DefaultWait, "wait at most `TIME` for a running watch to exit"),
-		o.dryRunFlag(), o.jsonFlag(), o.verboseFlag(),
+		app.TextFlag(&o.exec, "exec", "", "the shell `COMMAND` that starts the ZEO server, run at the end"),
+		app.TimeFlag(&o.wait, "wait", standby.DefaultWait, "wait at most `TIME` for a running watch to exit"),
+		o.DryRunFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
-func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, error) {
+func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, error) {
 	p := standby.PromoteOptions{Exec: o.exec, Wait: o.wait, DrainLimit: o.drainLimit, MostAdvanced: o.mostAdvanced,
-		IgnoreLaterFormats: o.ignoreLater, Blobs: o.blobs, Version: version, Log: out.logger(),
-		OutageLimit: o.outageLimit, DryRun: o.dryRun}
-	from, _, err := o.db.Followed()
+		IgnoreLaterFormats: o.ignoreLater, Blobs: o.Blobs, Version: version, Log: out.Logger(),
+		OutageLimit: o.outageLimit, DryRun: o.DryRun}
+	from, _, err := o.DB.Followed()
 	if err != nil {
 		return nil, err
 	}
@@ -109,16 +112,16 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 		defer place.Close()
 		p.Source, p.NoDrain = place, o.noDrain
 	}
-	if p.Data, err = filepath.Abs(o.data); err != nil {
+	if p.Data, err = filepath.Abs(o.Data); err != nil {
 		return nil, err
 	}
-	if o.repository != "" {
-		if p.Repository, err = localRepository(o.db.Repository); err != nil {
+	if o.Repository != "" {
+		if p.Repository, err = app.LocalRepository(o.DB.Repository); err != nil {
 			return nil, err
 		}
 	}
-	if own := o.db.Configured.Repository; own.Name != "" {
-		place, err := o.openBriefly(ctx, own, nil, p.Log)
+	if own := o.DB.Configured.Repository; own.Name != "" {
+		place, err := o.OpenBriefly(ctx, own, nil, p.Log)
 		if err != nil {
 			return nil, err
 		}
@@ -130,10 +133,10 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 		return nil, err
 	}
 	known := "this host is promoted with a known fault"
-	if o.dryRun {
+	if o.DryRun {
 		known = "this host has a known fault"
 	}
-	rescue, isForPerson := "", isTerminal(out.stdout) && !out.json && isUnusual(res)
+	rescue, isForPerson := "", ui.IsTerminal(out.Stdout) && !out.JSON && render.IsUnusual(res)
 	for _, f := range finding.Open(ctx, p.Data, nil).All() {
 		if f.Kind == finding.AbandonedTransactions && isForPerson && res.Unapplied > 0 { // the report counts them
 			rescue = fault.Next(f.Err())
@@ -141,28 +144,28 @@ func runPromote(ctx context.Context, o *promoteOptions, out *console) (any, erro
 			p.Log.Warn(known, "err", f.Err(), "next", fault.Next(f.Err()))
 		}
 	}
-	return res, cmp.Or(err, out.report(res, func(w io.Writer) {
+	return res, cmp.Or(err, out.Report(res, func(w io.Writer) {
 		if res.DryRun {
 			printPromotionPlan(w, res)
 			return
 		}
 		if isForPerson {
-			printUnusualPromotion(w, res, o.startBackups(), rescue)
+			render.PrintUnusualPromotion(w, res, startBackups(&o.Common), rescue)
 			return
 		}
 		printPromotion(w, res)
-		printNext(w, "", o.startBackups())
+		ui.PrintNext(w, "", startBackups(&o.Common))
 	}))
 }
 
 // openSource opens the followed repository. Only a promotion that needs its transactions waits long for a response.
 func (o *promoteOptions) openSource(from string, log *slog.Logger) (backend.Place, error) {
-	to, err := o.connect(log)
+	to, err := o.Connect(log)
 	if err != nil {
 		return nil, err
 	}
-	to.Timeout = shortPatience
-	if st, _, _ := node.ReadState(o.data); st.Role == node.Standby && !o.noDrain && !o.dryRun {
+	to.Timeout = app.ShortPatience
+	if st, _, _ := node.ReadState(o.Data); st.Role == node.Standby && !o.noDrain && !o.DryRun {
 		to.Timeout = cmp.Or(o.drainLimit, standby.DefaultDrainLimit)
 	}
 	to.Timeout = cmp.Or(o.outageLimit, to.Timeout)
@@ -175,9 +178,9 @@ func printPromotionPlan(w io.Writer, r standby.PromoteResult) {
 		return
 	}
 	plain.Fprintf(w, "%s would become the master in epoch %d, after transaction %s (%s); %s to apply\n", r.Data,
-		r.Epoch, r.LastTID, timeText(r.LastTime), fault.Count(r.Applied, "increment"))
+		r.Epoch, r.LastTID, ui.TimeText(r.LastTime), fault.Count(r.Applied, "increment"))
 	if r.Blobs == nil {
-		printBlobs(w, r)
+		render.PrintBlobs(w, r)
 	}
 	if len(r.Missing) > 0 {
 		printMissing(w, r)
@@ -188,9 +191,9 @@ func printPromotionPlan(w io.Writer, r standby.PromoteResult) {
 }
 
 // startBackups returns the next step on a node that has become the master.
-func (c *common) startBackups() string {
+func startBackups(c *app.Common) string {
 	return "start the backups on this host (cron, zodbrepl-backup.timer or zodbrepl-live@" +
-		cmp.Or(c.storage, "NAME") +
+		cmp.Or(c.Storage, "NAME") +
 		"); until they run, new commits have no copy"
 }
 
@@ -201,11 +204,11 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 	}
 	plain.Fprintf(w, "%s %s: master of lineage %s in epoch %d\n", r.Data, how, r.Lineage, r.Epoch)
 	plain.Fprintf(w, "last transaction: %s (%s), position %d; %s applied just now\n", r.LastTID,
-		timeText(r.LastTime), r.Position, fault.Count(r.Applied, "increment"))
+		ui.TimeText(r.LastTime), r.Position, fault.Count(r.Applied, "increment"))
 	switch {
 	case r.Newest != nil:
 		plain.Fprintf(w, "the old master, %s: its last known backup is %s, made %s, %s before the promotion\n",
-			r.Replaced, r.Newest.Increment, timeText(r.Newest.Created), units.Seconds(r.Newest.Age))
+			r.Replaced, r.Newest.Increment, ui.TimeText(r.Newest.Created), units.Seconds(r.Newest.Age))
 	case r.Replaced != "":
 		plain.Fprintf(w, "the old master, %s: no backup is known since it was promoted\n", r.Replaced)
 		if !r.Handover && !r.Already {
@@ -213,7 +216,7 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 				"server now, and run zodbrepl rejoin there\n", r.Replaced)
 		}
 	}
-	printBlobs(w, r)
+	render.PrintBlobs(w, r)
 	if r.Handover {
 		return
 	}
@@ -233,33 +236,11 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 		"showing the lost data; before they connect to this host, stop the clients of the old master and remove "+
 		"their caches (*.zec); zeo.log of the old master lists its clients\n", r.LastTID)
 	if c := r.Clients; c != nil && len(c.Connected) > 0 {
-		plain.Fprintf(w, "  connected to this standby until %s:\n", timeText(c.Updated))
-		for _, line := range clientLines(*c) {
+		plain.Fprintf(w, "  connected to this standby until %s:\n", ui.TimeText(c.Updated))
+		for _, line := range render.ClientLines(*c) {
 			plain.Fprintf(w, "    %s\n", line)
 		}
 	}
-}
-
-func printBlobs(w io.Writer, r standby.PromoteResult) {
-	c := r.BlobCheck
-	switch {
-	case c == nil:
-		fmt.Fprintln(w, "blobs: watch has copied none; check that the blob directory of this host has them")
-		return
-	case c.Lacking > 0:
-		plain.Fprintf(w, "blobs: %s is MISSING %d that the transactions refer to, and has %d; one missing blob "+
-			"is %s\n", r.Blobs.Directory, c.Lacking, c.Found, c.First)
-	case c.Problem == "":
-		plain.Fprintf(w,
-			"blobs: %s has all %d that the transactions refer to (names and sizes checked)\n", r.Blobs.Directory,
-			c.Found)
-	default:
-		plain.Fprintf(w, "blobs: %s has the %d that were checked\n", r.Blobs.Directory, c.Found)
-	}
-	if c.Problem != "" {
-		plain.Fprintf(w, "  not all blobs were checked: %s\n", c.Problem)
-	}
-	printNext(w, "  ", c.Next)
 }
 
 // shownTIDs is the number of tids of an increment that are printed. The JSON and the state have all of them.
@@ -288,7 +269,7 @@ func printMissing(w io.Writer, r standby.PromoteResult) {
 				plain.Fprintf(w, "    and %d more: zodbrepl status --json\n", len(m.TIDs)-i)
 				break
 			}
-			plain.Fprintf(w, "    %s (%s)\n", tid, timeText(tid.Time()))
+			plain.Fprintf(w, "    %s (%s)\n", tid, ui.TimeText(tid.Time()))
 		}
 	}
 }

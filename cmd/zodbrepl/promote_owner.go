@@ -13,10 +13,12 @@ import (
 	"strings"
 	"syscall"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/keypipe"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/restore/standby"
 )
 
@@ -28,11 +30,11 @@ func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (
 		return res, refusal
 	}
 	fi, err := os.Stat(p.Data)
-	if err != nil || !dataOwnerOf(fi).isImpersonated() {
+	if err != nil || !setup.DataOwnerOf(fi).IsImpersonated() {
 		return res, refusal
 	}
 	p.Log.Info("root may not read the repository: continuing as the owner of Data.fs", "repository", p.Source)
-	if res, err = promoteAs(ctx, dataOwnerOf(fi), p, from); err != nil {
+	if res, err = promoteAs(ctx, setup.DataOwnerOf(fi), p, from); err != nil {
 		return res, fault.New(nil, "promote as the owner of Data.fs has failed too (%v)", err).Because(refusal)
 	}
 	if p.Exec != "" && !p.DryRun {
@@ -44,9 +46,9 @@ func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (
 
 // promoteAs starts a process, because the ids of this one cannot be changed back while a thread hangs in a mount.
 // That process reads no configuration.
-func promoteAs(ctx context.Context, owner dataOwner, p standby.PromoteOptions, from site.Address) (
+func promoteAs(ctx context.Context, owner setup.DataOwner, p standby.PromoteOptions, from site.Address) (
 	res standby.PromoteResult, err error) {
-	key, isPiped, _ := keypipe.Key(from.Key) // it has opened the repository
+	key, isPiped, _ := keyinput.FromPipe(from.Key) // it has opened the repository
 	if isPiped {
 		from = from.WithoutKey().WithKey("/dev/stdin")
 	}
@@ -61,12 +63,12 @@ func promoteAs(ctx context.Context, owner dataOwner, p standby.PromoteOptions, f
 		cmd.Args = append(cmd.Args, "--outage-limit", p.OutageLimit.String())
 	}
 	cmd.Args[0], cmd.Dir = "zodbrepl", "/"
-	cmd.Env = slices.DeleteFunc(owner.environment(), func(variable string) bool {
+	cmd.Env = slices.DeleteFunc(owner.Environment(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		return strings.HasPrefix(name, variablePrefix) && name != nodename.Variable && name != "ZODBREPL_NOW"
+		return strings.HasPrefix(name, app.VariablePrefix) && name != nodename.Variable && name != "ZODBREPL_NOW"
 	})
 	// A session of its own, and a pipe for its messages, keep that account away from root's terminal.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.credential(), Setsid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.Credential(), Setsid: true}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	var said strings.Builder
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(key), &said

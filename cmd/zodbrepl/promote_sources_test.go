@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/s3test"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 func TestPromoteTellsARejectedLoginFromALostRepository(t *testing.T) {

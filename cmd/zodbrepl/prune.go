@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -15,23 +14,25 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
-	"zodbrepl/internal/unrepaired"
+	"zodbrepl/internal/health/damagereport"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/transport"
 )
 
-func pruneCommand() *command {
-	return &command{
-		name:  "prune",
-		usage: "remove old chains from a repository",
-		text: `Every increment is a recovery point. The --keep options select the ones to
+func pruneCommand() *app.Command {
+	return &app.Command{
+		Name:  "prune",
+		Usage: "remove old chains from a repository",
+		Text: `Every increment is a recovery point. The --keep options select the ones to
 keep, and have the same names and meaning as in restic. A chain is kept as
 long as one of its recovery points is. --cut-chains also removes the deltas
 after the last retained recovery point. Blobs that only the removed
@@ -62,21 +63,21 @@ only in a bucket or on the host of the repository. Neither option needs a
 
 Run it after the backups, for instance once a day. If a run is killed, the
 next run continues its work.`,
-		example: "zodbrepl prune -r /var/backups/zodb --keep-within 14d --keep-monthly 12",
-		codes:   []int{4, 6, 75},
-		usual:   "repository keep-within keep-last keep-daily keep-monthly dry-run",
-		is:      forEach | notifies | pings | readsOne,
-		settings: "repository jobs keep-last keep-hourly keep-daily keep-weekly keep-monthly keep-yearly " +
-			"keep-within cut-chains quarantine-age" + placeSettings,
-		options: func() options { return &pruneOptions{} },
-		run:     each(runPrune),
+		Example: "zodbrepl prune -r /var/backups/zodb --keep-within 14d --keep-monthly 12",
+		Codes:   []int{4, 6, 75},
+		Usual:   "repository keep-within keep-last keep-daily keep-monthly dry-run",
+		Is:      app.ForEach | app.Notifies | app.Pings | app.ReadsOne,
+		Settings: "repository jobs keep-last keep-hourly keep-daily keep-weekly keep-monthly keep-yearly " +
+			"keep-within cut-chains quarantine-age" + app.PlaceSettings,
+		Options: func() app.Options { return &pruneOptions{} },
+		Run:     app.Each(runPrune),
 	}
 }
 
 type pruneOptions struct {
-	common
+	app.Common
 	keep                               retention.Keep // without Within
-	keepWithin, quarantineAge          optional
+	keepWithin, quarantineAge          app.Optional
 	cutChains, orphans, ignoreStandbys bool
 	ignoreDamage                       bool
 	origin                             site.Address   // of the command that the prune follows; no flag sets it
@@ -86,38 +87,38 @@ type pruneOptions struct {
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }
 
-func (o *pruneOptions) flags() []cli.Flag {
+func (o *pruneOptions) Flags() []cli.Flag {
 	word := func(to *int, name, what string) cli.Flag {
-		return intFlag(to, "keep-"+name, 0, "keep "+what+"; -1: all")
+		return app.IntFlag(to, "keep-"+name, 0, "keep "+what+"; -1: all")
 	}
-	return o.withPlace(
-		o.repositoryFlag(),
+	return o.WithPlace(
+		o.RepositoryFlag(),
 		word(&o.keep.Last, "last", "the newest `N` recovery points"),
 		word(&o.keep.Hourly, "hourly", "the newest recovery point of each of the last `N` hours that have one"),
 		word(&o.keep.Daily, "daily", "one recovery point a day for `N` days"),
 		word(&o.keep.Weekly, "weekly", "one recovery point a week for `N` weeks"),
 		word(&o.keep.Monthly, "monthly", "one recovery point a month for `N` months"),
 		word(&o.keep.Yearly, "yearly", "one recovery point a year for `N` years"),
-		optionalFlag(&o.keepWithin, "keep-within",
-			"keep all recovery points within `AGE` of the newest: 14d, 2w, 1y6mo"+inMonths),
-		boolFlag(&o.cutChains, "cut-chains",
+		app.OptionalFlag(&o.keepWithin, "keep-within",
+			"keep all recovery points within `AGE` of the newest: 14d, 2w, 1y6mo"+app.InMonths),
+		app.BoolFlag(&o.cutChains, "cut-chains",
 			"also remove the deltas after the last retained recovery point of a chain"),
-		boolFlag(&o.orphans, "orphans", "also remove the rest of a chain from which another program has removed a "+
+		app.BoolFlag(&o.orphans, "orphans", "also remove the rest of a chain from which another program has removed a "+
 			"part, and blobs that are in no blob list"),
-		optionalFlag(&o.quarantineAge, "quarantine-age",
-			"also remove files that have been in quarantine for `AGE`: 90d"+inMonths+". By default they are kept"),
-		boolFlag(&o.ignoreStandbys, "ignore-standbys",
+		app.OptionalFlag(&o.quarantineAge, "quarantine-age",
+			"also remove files that have been in quarantine for `AGE`: 90d"+app.InMonths+". By default they are kept"),
+		app.BoolFlag(&o.ignoreStandbys, "ignore-standbys",
 			"also remove increments that a standby has not applied yet; it then applies the newest full backup"),
-		boolFlag(&o.ignoreDamage, "ignore-damage",
+		app.BoolFlag(&o.ignoreDamage, "ignore-damage",
 			"also remove backups that may have the last good copy of data that is known to be damaged, and give up "+
 				"the stale transactions that a promotion has left"),
-		listFlag(&o.dropNames, "drop-name", "first drop the `NAME` of a recovery point, so that it is no longer kept"),
-		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
+		app.ListFlag(&o.dropNames, "drop-name", "first drop the `NAME` of a recovery point, so that it is no longer kept"),
+		o.DryRunFlag(), o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
-func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
-	place, err := o.open(o.repository, out.logger())
+func runPrune(ctx context.Context, o *pruneOptions, out *ui.Console) error {
+	place, err := o.Open(o.Repository, out.Logger())
 	if err != nil {
 		return err
 	}
@@ -129,12 +130,12 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 	if p.Local != "" && site.IsSamePath(string(p.Local), string(p.Origin)) && !o.ignoreDamage {
 		p.KnownDamage = o.askTargets(ctx)
 	}
-	shown := o.dryRun || out.isShown() // else cron would mail it
-	if o.dryRun && !o.json || isTerminal(out.stderr) {
-		o.warnOfConfiguredRules(out.logger())
+	shown := o.DryRun || out.IsShown() // else cron would mail it
+	if o.DryRun && !o.JSON || ui.IsTerminal(out.Stderr) {
+		o.warnOfConfiguredRules(out.Logger())
 	}
-	tell, done := out.progress("verify")
-	p.Brief, p.Log, p.Progress = o.brief && !shown, out.logger(), tell
+	tell, done := out.Progress("verify")
+	p.Brief, p.Log, p.Progress = o.brief && !shown, out.Logger(), tell
 	p.Veto = o.veto(place, p, p.Log)
 	res, err := retention.Prune(ctx, place, p)
 	done()
@@ -145,20 +146,20 @@ func runPrune(ctx context.Context, o *pruneOptions, out *console) error {
 	if err != nil || !shown {
 		return err
 	}
-	return out.report(res, func(w io.Writer) { printPrune(w, res) })
+	return out.Report(res, func(w io.Writer) { printPrune(w, res) })
 }
 
 // askTargets returns the damage that the targets know of. For one that does not answer, the record of the last
 // shipment decides, so that an outage does not fill the disk.
 func (o *pruneOptions) askTargets(ctx context.Context) (found []finding.Finding) {
 	targets := o.targets
-	if shipped, err := o.db.Shipped(); err == nil && len(targets) == 0 {
+	if shipped, err := o.DB.Shipped(); err == nil && len(targets) == 0 {
 		targets = shipped
 	}
 	for _, where := range targets {
-		limited, cancel := clock.Within(ctx, shortPatience)
-		if place, err := o.openBriefly(limited, where, nil, slog.New(slog.DiscardHandler)); err == nil {
-			found = append(found, unrepaired.Ask(limited, place)...)
+		limited, cancel := clock.Within(ctx, app.ShortPatience)
+		if place, err := o.OpenBriefly(limited, where, nil, slog.New(slog.DiscardHandler)); err == nil {
+			found = append(found, damagereport.Ask(limited, place)...)
 			place.Close()
 		}
 		cancel()
@@ -170,36 +171,29 @@ func (o *pruneOptions) askTargets(ctx context.Context) (found []finding.Finding)
 // URL in the configuration replace the general policy, but not a typed one.
 func (o *pruneOptions) policy() (p retention.Options, err error) {
 	p = retention.Options{CutChains: o.cutChains, IgnoreStandbys: o.ignoreStandbys, Orphans: o.orphans,
-		DropNames: o.dropNames, DryRun: o.dryRun, Jobs: o.jobs, Local: backend.Dir(o.db.Repository.Local())}
-	p.IgnoreDamage, p.Data = o.ignoreDamage, o.db.Configured.Data
-	p.Origin = backend.Dir(cmp.Or(o.origin, o.db.Configured.Repository).Local())
-	p.Keep, err = transport.KeepOf(o.repository)
-	isGeneral := len(o.typedKeeps) == 0 && (o.keep != retention.Keep{} || o.keepWithin.given)
+		DropNames: o.dropNames, DryRun: o.DryRun, Jobs: o.Jobs, Local: backend.Dir(o.DB.Repository.Local())}
+	p.IgnoreDamage, p.Data = o.ignoreDamage, o.DB.Configured.Data
+	p.Origin = backend.Dir(cmp.Or(o.origin, o.DB.Configured.Repository).Local())
+	p.Keep, err = transport.KeepOf(o.Repository)
+	isGeneral := len(o.TypedKeeps) == 0 && (o.keep != retention.Keep{} || o.keepWithin.Given)
 	if err == nil && p.Keep == (retention.Keep{}) && isGeneral {
-		p.Keep, err = transport.KeepOf(o.db.Repository.Among(o.db.Configured.Targets...).String())
+		p.Keep, err = transport.KeepOf(o.DB.Repository.Among(o.DB.Configured.Targets...).String())
 	}
 	if err == nil && p.Keep == (retention.Keep{}) {
-		if p.Keep = o.keep; o.keepWithin.given {
-			p.Keep.Within, err = retention.ParseAge(o.keepWithin.text)
+		if p.Keep = o.keep; o.keepWithin.Given {
+			p.Keep.Within, err = retention.ParseAge(o.keepWithin.Text)
 		}
 	}
-	if err == nil && o.quarantineAge.given {
-		p.Quarantine, err = retention.ParseAge(o.quarantineAge.text)
+	if err == nil && o.quarantineAge.Given {
+		p.Quarantine, err = retention.ParseAge(o.quarantineAge.Text)
 	}
 	return p, err
 }
 
-// givenKeeps returns the sorted names of the retention rules that are set so far.
-func (c *common) givenKeeps() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.given)), func(name string) bool {
-		return !strings.HasPrefix(name, "keep-")
-	})
-}
-
 // warnOfConfiguredRules tells a person who has typed a rule that it is not the whole policy.
 func (o *pruneOptions) warnOfConfiguredRules(log *slog.Logger) {
-	others := slices.DeleteFunc(o.givenKeeps(), func(name string) bool { return slices.Contains(o.typedKeeps, name) })
-	if inURL, _ := transport.KeepOf(o.repository); len(o.typedKeeps) > 0 && len(others) > 0 &&
+	others := slices.DeleteFunc(o.GivenKeeps(), func(name string) bool { return slices.Contains(o.TypedKeeps, name) })
+	if inURL, _ := transport.KeepOf(o.Repository); len(o.TypedKeeps) > 0 && len(others) > 0 &&
 		inURL == (retention.Keep{}) {
 		log.Warn("the --keep options add to the configured policy, so more may be kept",
 			"reason", "the settings also have "+strings.Join(others, ", "),
@@ -209,9 +203,9 @@ func (o *pruneOptions) warnOfConfiguredRules(log *slog.Logger) {
 
 // pruneOptionsFor returns the options that zodbrepl prune would have now for a repository or a target of the database
 // of another command. What to keep is in the environment or in the configuration.
-func pruneOptionsFor(c *common, where site.Address) (*pruneOptions, error) {
-	o, err := resolve[*pruneOptions](pruneCommand(), c)
-	o.repository, o.db.Repository = where.String(), where
+func pruneOptionsFor(c *app.Common, where site.Address) (*pruneOptions, error) {
+	o, err := app.Resolve[*pruneOptions](pruneCommand(), c)
+	o.Repository, o.DB.Repository = where.String(), where
 	return o, err
 }
 
@@ -235,7 +229,7 @@ func printPrune(w io.Writer, r retention.Result) {
 		} else if c.Removed > 0 {
 			gone = fmt.Sprintf("the last %d", c.Removed)
 		}
-		plain.Fprintf(t, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, c.Increments, timeText(c.First), timeText(c.Last),
+		plain.Fprintf(t, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, c.Increments, ui.TimeText(c.First), ui.TimeText(c.Last),
 			units.Bytes(c.Stored), gone, cmp.Or(strings.Join(c.Reasons, ", "), "-"))
 	}
 	t.Flush()

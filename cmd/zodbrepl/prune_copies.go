@@ -7,13 +7,15 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/audit"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/dirlimit"
+	"zodbrepl/internal/health/audit"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
@@ -39,7 +41,7 @@ func (v survivors) veto(ctx context.Context, goes func(string) bool, last histor
 	if !slices.ContainsFunc(all, v.pruned.LeadsTo) {
 		return nil
 	}
-	s := openSite(v.db, repo, v.targets, v.to)
+	s := auditor.OpenSite(v.db, repo, v.targets, v.to)
 	defer s.Close()
 	s.MayWrite = true
 	for i, c := range s.Copies {
@@ -58,7 +60,7 @@ func answers(ctx context.Context, c audit.Copy) bool {
 	if c.Err != nil {
 		return false
 	}
-	ctx, cancel := clock.Within(ctx, shortPatience)
+	ctx, cancel := clock.Within(ctx, app.ShortPatience)
 	defer cancel()
 	_, err := dirlimit.ListIfAny(ctx, c.Place, "pruned")
 	return err == nil
@@ -67,14 +69,14 @@ func answers(ctx context.Context, c audit.Copy) bool {
 // veto returns the retention.Veto of the other copies. Only the master knows them, and may heal them.
 func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog.Logger) retention.Veto {
 	return func(ctx context.Context, goes func(string) bool, last history.Name) (err error) {
-		whole := o.db.Whole()
-		v := survivors{db: o.db, targets: o.targets, pruned: o.db.Repository, place: place}
+		whole := o.DB.Whole()
+		v := survivors{db: o.DB, targets: o.targets, pruned: o.DB.Repository, place: place}
 		v.own = cmp.Or(o.origin, whole.Repository, v.pruned)
 		repo := backend.Dir(v.own.Local())
 		if repo == "" || v.own != o.origin && !audit.BacksUpInto(repo) {
 			return nil
 		}
-		if others, areRemembered := o.db.OtherTargets(ctx, repo, v.targets); !areRemembered { // these have no policy
+		if others, areRemembered := o.DB.OtherTargets(ctx, repo, v.targets); !areRemembered { // these have no policy
 			v.targets = slices.Concat(v.targets, others)
 		}
 		if data := cmp.Or(p.Data, whole.Data); data != "" {
@@ -82,8 +84,8 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 				return nil
 			}
 		}
-		if v.to, err = o.connect(log); err == nil {
-			err = checkTargets(v.targets)
+		if v.to, err = o.Connect(log); err == nil {
+			err = app.CheckTargets(v.targets)
 		}
 		if err != nil {
 			return err
@@ -102,7 +104,7 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 
 // keepOf returns the policy that the settings or its URL give a copy.
 func (o *pruneOptions) keepOf(where site.Address) (retention.Keep, error) {
-	other, err := pruneOptionsFor(&o.common, where)
+	other, err := pruneOptionsFor(&o.Common, where)
 	if err != nil {
 		return retention.Keep{}, err
 	}

@@ -16,7 +16,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/health/auditstate"
 )
 
 func TestAnEmptiedTargetGetsItsOldChainsBeforeTheyExpire(t *testing.T) {
@@ -66,7 +66,7 @@ func TestAChainThatNoRoundHasSeenIsMissed(t *testing.T) {
 			s.configure("targets: ['WRITE']\nkeep-last: 1")
 			var busy []*backend.Lock
 			for _, where := range []string{site.Absolute("repo"), s.dir} {
-				lock, err := evidence.Of{Repository: "repo", Copy: where}.Lock(t.Context(), string(evidence.Present))
+				lock, err := auditstate.Of{Repository: "repo", Copy: where}.Lock(t.Context(), string(auditstate.Present))
 				require.NoError(t, err)
 				busy = append(busy, lock)
 			}
@@ -107,7 +107,7 @@ func TestTheLimitOfADailyPrunePausesWhileAnotherCopyHeals(t *testing.T) {
 	s.damage("fsz$", func(b []byte) []byte { return b[1:] })
 	own := site.Parse(site.Absolute("repo"))
 	o, warnings := &pruneOptions{origin: own, limit: time.NewTimer(time.Hour)}, 0
-	o.db.Repository = own
+	o.DB.Repository = own
 	log := slog.New(slog.NewTextHandler(onWrite(func() {
 		warnings++
 		require.False(t, o.limit.Stop())

@@ -10,11 +10,14 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/transport"
 )
 
@@ -23,21 +26,21 @@ import (
 const targetsLimit = 10 * time.Minute
 
 func pruneTargetsFlag(to *bool) cli.Flag {
-	return boolFlag(to, "prune-targets", "then remove old chains from the targets as zodbrepl prune does, once a "+
+	return app.BoolFlag(to, "prune-targets", "then remove old chains from the targets as zodbrepl prune does, once a "+
 		"day. A target may have its own retention policy: sftp://bms2/x?keep-daily=7")
 }
 
 // dailyPrune is the prune that follows a backup or a shipment.
 type dailyPrune struct {
-	after *common // the options of that command
-	out   *console
+	after *app.Common // the options of that command
+	out   *ui.Console
 	repo  backend.Dir
-	audit *auditor // takes a due turn first, since another copy may have lost what expires here
+	audit *auditor.Runner // takes a due turn first, since another copy may have lost what expires here
 }
 
 // ofRepository is the daily prune of the repository after a backup.
 func (d dailyPrune) ofRepository(ctx context.Context) error {
-	log, own := d.out.logger(), d.after.db.Repository.AsPath()
+	log, own := d.out.Logger(), d.after.DB.Repository.AsPath()
 	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, nil) })
 	switch {
 	case errors.Is(err, fault.Busy) || ctx.Err() != nil:
@@ -58,8 +61,8 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 	defer cancel(nil)
 	limit := time.AfterFunc(targetsLimit, func() { cancel(fmt.Errorf("timed out after %s", targetsLimit)) })
 	defer limit.Stop()
-	log := d.out.logger()
-	for _, target := range d.after.db.Targets {
+	log := d.out.Logger()
+	for _, target := range d.after.DB.Targets {
 		isDone := func(r transport.TargetResult) bool { return r.Target == target.String() && r.Error == "" }
 		if !slices.ContainsFunc(shipped, isDone) || limited.Err() != nil {
 			continue
@@ -82,7 +85,7 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 }
 
 func (d dailyPrune) onceADay(ctx context.Context, where site.Address, prune func() error) error {
-	return retention.OncePerDay(ctx, d.repo, where.Name, d.out.logger(), prune)
+	return retention.OncePerDay(ctx, d.repo, where.Name, d.out.Logger(), prune)
 }
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
@@ -92,11 +95,11 @@ func (d dailyPrune) prune(ctx context.Context, where site.Address, limit *time.T
 	if err != nil {
 		return err
 	}
-	limited, cancel := clock.Within(ctx, healLimit)
-	d.audit.turn(limited)
+	limited, cancel := clock.Within(ctx, auditor.HealLimit)
+	d.audit.Turn(limited)
 	cancel()
-	out := d.out.notifying(ctx, o, false) // the output passes the filter of the other command
-	o.targets, o.limit = d.after.db.Targets, limit
-	o.brief, o.origin, out.stdout, out.json = limit != nil, d.after.db.Repository, io.Discard, false
-	return withHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
+	out := app.Notifying(*d.out, ctx, o, false) // the output passes the filter of the other command
+	o.targets, o.limit = d.after.DB.Targets, limit
+	o.brief, o.origin, out.Stdout, out.JSON = limit != nil, d.after.DB.Repository, io.Discard, false
+	return app.WithHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 // The first shipment of a day costs one listing more, and the others of that day nothing.

@@ -11,8 +11,8 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/restore/restoretest"
 )
 

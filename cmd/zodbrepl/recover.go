@@ -12,21 +12,24 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/copysearch"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore"
 )
 
-func recoverCommand() *command {
-	return &command{
-		name:  "recover",
-		usage: "restore a Data.fs and its blobs to any transaction",
-		text: `Writes every transaction up to and including MOMENT, the recovery point. A
+func recoverCommand() *app.Command {
+	return &app.Command{
+		Name:  "recover",
+		Usage: "restore a Data.fs and its blobs to any transaction",
+		Text: `Writes every transaction up to and including MOMENT, the recovery point. A
 time means the end of that day, hour, minute or second; before:MOMENT is the
 last state before it. If only a target has the recovery point, recover reads
 that target, and warns.
@@ -64,26 +67,26 @@ DATA.FS from the most recent of the repository and its targets. If one of
 them does not exist or cannot be read, recover fails, so no server starts
 empty. It also fails if DATA.FS is cut off within a backed-up transaction,
 or if its blob directory is lost.`,
-		example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
+		Example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
-		codes:     []int{3, 4, 5, 6, 75},
-		usual:     "repository output at blobs",
-		use:       site.Examines | site.Decrypts,
-		is:        portable | hooked | recovers | readsOne,
-		unchanged: "the repository is unchanged, and no transaction of an existing output was lost",
-		settings:  "repository no-blobs jobs" + placeSettings,
-		unused: []unused{{"at stdout discard unverified",
-			"cannot be used with --if-missing, which writes the newest state to a new file",
-			func(v *values) bool { return v.isOn("if-missing") }}},
-		listedWith: "deep:blobs",
-		options:    func() options { return &recoverOptions{} },
-		run:        runRecoveries,
+		Codes:     []int{3, 4, 5, 6, 75},
+		Usual:     "repository output at blobs",
+		Use:       site.Examines | site.Decrypts,
+		Is:        app.Portable | app.Hooked | app.Recovers | app.ReadsOne,
+		Unchanged: "the repository is unchanged, and no transaction of an existing output was lost",
+		Settings:  "repository no-blobs jobs" + app.PlaceSettings,
+		Unused: []app.Unused{{Options: "at stdout discard unverified",
+			Why:  "cannot be used with --if-missing, which writes the newest state to a new file",
+			When: func(v *app.Values) bool { return v.IsOn("if-missing") }}},
+		ListedWith: "deep:blobs",
+		Options:    func() app.Options { return &recoverOptions{} },
+		Run:        runRecoveries,
 	}
 }
 
 type recoverOptions struct {
-	common
-	blobOptions
+	app.Common
+	app.BlobOptions
 	output, at            string
 	discard, deep, stdout bool
 	ifMissing, unverified bool
@@ -91,68 +94,68 @@ type recoverOptions struct {
 	unusable              error // with ifMissing: why no server may start on that output
 }
 
-func (o *recoverOptions) flags() []cli.Flag {
-	return o.withPlace(
-		o.repositoryFlag(),
-		textFlag(&o.output, "output o", "", "write `DATA.FS`. An existing file is replaced after everything was "+
+func (o *recoverOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		o.RepositoryFlag(),
+		app.TextFlag(&o.output, "output o", "", "write `DATA.FS`. An existing file is replaced after everything was "+
 			"verified; an earlier recovery is extended"),
-		atFlag(&o.at, "recover takes the latest, or asks at a terminal"),
-		boolFlag(&o.ifMissing, "if-missing", "recover only a missing or empty DATA.FS, unless the repository and its "+
+		app.AtFlag(&o.at, "recover takes the latest, or asks at a terminal"),
+		app.BoolFlag(&o.ifMissing, "if-missing", "recover only a missing or empty DATA.FS, unless the repository and its "+
 			"targets are new; DATA.FS is by default the configured one"),
-		boolFlag(&o.discard, "discard",
+		app.BoolFlag(&o.discard, "discard",
 			"also replace a DATA.FS with committed transactions that are not backed up: they are lost"),
-		boolFlag(&o.unverified, "unverified", "if the backup fails verification, write a new DATA.FS from its whole "+
+		app.BoolFlag(&o.unverified, "unverified", "if the backup fails verification, write a new DATA.FS from its whole "+
 			"files anyway, as repozo does, and exit with code 4"),
-		textFlag(&o.blobs, "blobs", "",
+		app.TextFlag(&o.Blobs, "blobs", "",
 			"also recover the blobs, into `DIR`: the blob directory of DATA.FS, and of no other Data.fs"),
-		boolFlag(&o.noBlobs, "no-blobs", "do not warn that blobs are not recovered: another tool restores them"),
-		boolFlag(&o.deep, "deep", "read the blobs that DIR has already, and replace those that differ from the "+
+		app.BoolFlag(&o.NoBlobs, "no-blobs", "do not warn that blobs are not recovered: another tool restores them"),
+		app.BoolFlag(&o.deep, "deep", "read the blobs that DIR has already, and replace those that differ from the "+
 			"repository's; without --deep, only sizes are compared"),
-		boolFlag(&o.skipMissingBlobs, "skip-missing-blobs",
+		app.BoolFlag(&o.SkipMissingBlobs, "skip-missing-blobs",
 			"skip blobs that are missing from the repository, and list them"),
-		boolFlag(&o.blobLink, "blob-link", "hard-link blobs into DIR instead of copying them, if it is on the file "+
+		app.BoolFlag(&o.BlobLink, "blob-link", "hard-link blobs into DIR instead of copying them, if it is on the file "+
 			"system of the repository. They are not read, and damage to a blob then also damages its backup"),
-		o.dryRunFlag(),
-		boolFlag(&o.stdout, "stdout", "write the Data.fs to standard output"),
-		o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
+		o.DryRunFlag(),
+		app.BoolFlag(&o.stdout, "stdout", "write the Data.fs to standard output"),
+		o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
-func (o *recoverOptions) advisor() advisor {
-	c, data := o.common, o.data
-	if o.storage == "" {
+func (o *recoverOptions) Advisor() app.Advisor {
+	c, data := o.Common, o.Data
+	if o.Storage == "" {
 		data = o.output
-	} else if o.output != "" && !site.IsSamePath(o.output, c.db.Configured.Data) || o.stdout {
-		c.db.Blobs = "" // they are those of the output: no other command may take them for the database's
+	} else if o.output != "" && !site.IsSamePath(o.output, c.DB.Configured.Data) || o.stdout {
+		c.DB.Blobs = "" // they are those of the output: no other command may take them for the database's
 	}
-	a := c.advisorFor(data)
-	a.mayBeNew = o.ifMissing
-	a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs, at: cmp.Or(o.exactAt, o.at)}
-	a.recovery.switches = map[string]bool{
-		"discard": o.discard, "no-blobs": o.noBlobs, "deep": o.deep, "skip-missing-blobs": o.skipMissingBlobs,
-		"blob-link": o.blobLink, "dry-run": o.dryRun, "stdout": o.stdout, "unverified": o.unverified}
+	a := c.AdvisorFor(data)
+	a.MayBeNew = o.ifMissing
+	a.Recovery = &app.RecoveryAdvice{Output: o.output, Blobs: o.Blobs, At: cmp.Or(o.ExactAt, o.at)}
+	a.Recovery.Switches = map[string]bool{
+		"discard": o.discard, "no-blobs": o.NoBlobs, "deep": o.deep, "skip-missing-blobs": o.SkipMissingBlobs,
+		"blob-link": o.BlobLink, "dry-run": o.DryRun, "stdout": o.stdout, "unverified": o.unverified}
 	return a
 }
 
-func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, error) {
-	toStdout, dry := o.stdout, o.dryRun
+func runRecover(ctx context.Context, o *recoverOptions, out *ui.Console) (any, error) {
+	toStdout, dry := o.stdout, o.DryRun
 	switch output := o.output; {
 	case output != "" && toStdout:
 		return nil, fault.New(fault.Usage, "recover: --output and --stdout exclude each other")
-	case output == "" && !toStdout && !dry && o.blobs == "":
+	case output == "" && !toStdout && !dry && o.Blobs == "":
 		return nil, fault.New(fault.Usage, "recover: --output or --stdout is required")
 	case o.unverified && output == "":
 		return nil, fault.New(fault.Usage, "recover: --unverified needs --output")
-	case o.deep && o.blobs == "":
+	case o.deep && o.Blobs == "":
 		return nil, fault.New(fault.Usage, "recover: --deep needs --blobs")
-	case toStdout && !dry && o.json:
+	case toStdout && !dry && o.JSON:
 		return nil, fault.New(fault.Usage, "recover: --json and --stdout both write to standard output").
 			Remedy("omit --json: the result is printed on standard error")
-	case toStdout && !dry && isTerminal(out.stdout):
+	case toStdout && !dry && ui.IsTerminal(out.Stdout):
 		return nil, fault.New(fault.Usage, "recover: standard output is a terminal").
 			Remedy("to write a file, use --output\notherwise redirect standard output")
 	}
-	at, err := o.readMoment(ctx, o.at, out)
+	at, err := o.ReadMoment(ctx, o.at, out)
 	if err != nil {
 		return nil, err
 	}
@@ -160,18 +163,18 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	if out.storage == "" && o.isAsking(out) {
+	if out.Storage == "" && o.isAsking(out) {
 		if at, err = o.askMoment(ctx, out); err != nil {
 			return nil, err
 		}
-		o.exactAt = at.String() // a next step repeats the answer
+		o.ExactAt = at.String() // a next step repeats the answer
 	}
 	if toStdout {
-		r.Stdout = out.stdout
+		r.Stdout = out.Stdout
 	}
-	o.hasOneAttempt = toStdout || o.unverified || o.skipMissingBlobs && !o.blobLink
+	o.HasOneAttempt = toStdout || o.unverified || o.SkipMissingBlobs && !o.BlobLink
 	var res restore.RecoverResult
-	err = o.withValue(ctx, at, out, func(source backend.Place, at restore.Moment) (err error) {
+	err = copysearch.WithValue(&o.Common, ctx, at, out, func(source backend.Place, at restore.Moment) (err error) {
 		r.Source, r.At = source, at
 		res, err = o.recoverWith(ctx, r, out)
 		return err
@@ -179,38 +182,38 @@ func runRecover(ctx context.Context, o *recoverOptions, out *console) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	o.warnOfMisfit(ctx, out.logger())
-	if !dry && !res.Newest && res.Skipped == "" && o.storage != "" && site.IsSamePath(o.output, o.db.Configured.Data) {
-		out.logger().Warn("Data.fs was rolled back: backup refuses it if it is missing backed-up transactions",
+	o.warnOfMisfit(ctx, out.Logger())
+	if !dry && !res.Newest && res.Skipped == "" && o.Storage != "" && site.IsSamePath(o.output, o.DB.Configured.Data) {
+		out.Logger().Warn("Data.fs was rolled back: backup refuses it if it is missing backed-up transactions",
 			"next", fault.Stepf("if this is the right state: %s", fault.Run("backup", "--replaced")))
 	}
 	if toStdout && !dry {
-		printRecovery(&plain.Writer{W: out.stderr}, res)
+		printRecovery(&plain.Writer{W: out.Stderr}, res)
 		return nil, nil
 	}
-	return res, out.report(res, func(w io.Writer) { printRecovery(w, res) })
+	return res, out.Report(res, func(w io.Writer) { printRecovery(w, res) })
 }
 
 // recovery returns the options of the recovery, without its source and its moment.
-func (o *recoverOptions) recovery(out *console) (restore.RecoverOptions, error) {
-	blobs, err := o.blobsIn(o.blobs, o.watchedBlobs())
+func (o *recoverOptions) recovery(out *ui.Console) (restore.RecoverOptions, error) {
+	blobs, err := o.BlobsIn(o.Blobs, o.watchedBlobs())
 	if err == nil {
 		err = o.refuseForeignBlobs(blobs.Directory)
 	}
-	return restore.RecoverOptions{Output: o.output, DryRun: o.dryRun, Jobs: o.jobs, Discard: o.discard,
-		IfMissing: o.ifMissing, Log: out.logger(), Blobs: restore.BlobOptions{Directory: blobs.Directory,
+	return restore.RecoverOptions{Output: o.output, DryRun: o.DryRun, Jobs: o.Jobs, Discard: o.discard,
+		IfMissing: o.ifMissing, Log: out.Logger(), Blobs: restore.BlobOptions{Directory: blobs.Directory,
 			None: blobs.None, Link: blobs.Link, Deep: o.deep, SkipMissing: blobs.SkipMissing},
-		Unverified: o.unverified, KeepsBlobs: o.keepsBlobs(blobs.Directory, out.logger())}, err
+		Unverified: o.unverified, KeepsBlobs: o.keepsBlobs(blobs.Directory, out.Logger())}, err
 }
 
 // recoverWith recovers, and shows the progress.
-func (o *recoverOptions) recoverWith(ctx context.Context, r restore.RecoverOptions, out *console) (
+func (o *recoverOptions) recoverWith(ctx context.Context, r restore.RecoverOptions, out *ui.Console) (
 	restore.RecoverResult, error) {
-	if _, isUnion := r.Source.(*catalog.Union); !o.limitRate.given && !isUnion {
+	if _, isUnion := r.Source.(*catalog.Union); !o.LimitRate.Given && !isUnion {
 		r.Blobs.Local = site.Parse(r.Source.String()).Local()
 	}
 	var done func()
-	r.Progress, r.Blobs.Progress, done = out.siteProgress("recover")
+	r.Progress, r.Blobs.Progress, done = out.SiteProgress("recover")
 	res, err := restore.Recover(ctx, r)
 	if done(); err == nil {
 		warnOfRoot(r, res)
@@ -280,7 +283,7 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 	}
 	plain.Fprintf(w, "%s %s from chain %s, %s\n", verb, moment, r.Chain, fault.Count(len(r.Increments), "increment"))
 	if r.LastTID != 0 && (r.At.TID == 0 || r.IsLastRead) {
-		plain.Fprintf(w, "last transaction: %s (%s)\n", r.LastTID, timeText(r.LastTime))
+		plain.Fprintf(w, "last transaction: %s (%s)\n", r.LastTID, ui.TimeText(r.LastTime))
 	}
 	if r.Newest && r.At.TID != 0 {
 		fmt.Fprintln(w, "this is the newest recovery point: nothing later is backed up")

@@ -11,10 +11,13 @@ import (
 	"strconv"
 	"strings"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/copysearch"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/moment"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/moment"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore"
 )
 
@@ -25,20 +28,20 @@ const (
 )
 
 // isAsking reports whether recover asks for the moment: a person is there to answer, and has not named it.
-func (o *recoverOptions) isAsking(out *console) bool {
+func (o *recoverOptions) isAsking(out *ui.Console) bool {
 	for _, option := range []string{"at", "json", "dry-run", "stdout"} {
-		if o.given[option] {
+		if o.Given[option] {
 			return false
 		}
 	}
-	return o.output != "" && isTerminal(os.Stdin) && isTerminal(out.stdout)
+	return o.output != "" && ui.IsTerminal(os.Stdin) && ui.IsTerminal(out.Stdout)
 }
 
 // askMoment shows what can be recovered and returns the moment that a person chooses. An answer that is not understood
 // is asked for again.
-func (o *recoverOptions) askMoment(ctx context.Context, out *console) (at moment.Value, err error) {
-	w, m := out.resultWriter(), restore.Moments{}
-	err = o.withValue(ctx, moment.Value{Latest: true}, out, func(source backend.Place, _ restore.Moment) (err error) {
+func (o *recoverOptions) askMoment(ctx context.Context, out *ui.Console) (at moment.Value, err error) {
+	w, m := out.ResultWriter(), restore.Moments{}
+	err = copysearch.WithValue(&o.Common, ctx, moment.Value{Latest: true}, out, func(source backend.Place, _ restore.Moment) (err error) {
 		m, err = restore.FindMoments(ctx, source, shownMoments)
 		return err
 	})
@@ -48,13 +51,13 @@ func (o *recoverOptions) askMoment(ctx context.Context, out *console) (at moment
 	printMoments(w, m)
 	in := bufio.NewReader(os.Stdin)
 	for {
-		answer, err := readLine(ctx, in, w, "Recover up to and including which transaction? Type a number, a value "+
+		answer, err := ui.ReadLine(ctx, in, w, "Recover up to and including which transaction? Type a number, a value "+
 			"as for --at, or Enter for the newest:", "--at latest recovers the newest transaction without asking")
 		if err != nil {
 			return at, err
 		}
-		at, err = parseAt(ctx, chosen(m, answer), out)
-		if err == nil || errors.Is(err, errNoAnswer) || ctx.Err() != nil {
+		at, err = app.ParseAt(ctx, chosen(m, answer), out)
+		if err == nil || errors.Is(err, ui.ErrNoAnswer) || ctx.Err() != nil {
 			return at, err
 		}
 		fmt.Fprintln(w, fault.Explain(err))
@@ -64,7 +67,7 @@ func (o *recoverOptions) askMoment(ctx context.Context, out *console) (at moment
 func printMoments(w io.Writer, m restore.Moments) {
 	plain.Fprintf(w, "%s", fault.Count(m.Chains, "chain"))
 	if m.Last != 0 {
-		plain.Fprintf(w, ", with recovery points from %s to %s", tidTimeText(m.First), tidTimeText(m.Last))
+		plain.Fprintf(w, ", with recovery points from %s to %s", ui.TIDTimeText(m.First), ui.TIDTimeText(m.Last))
 	}
 	fmt.Fprintln(w)
 	if m.Hidden != nil {
@@ -75,7 +78,7 @@ func printMoments(w io.Writer, m restore.Moments) {
 		if t.Unread > 0 {
 			text = fmt.Sprintf("the last of %s in one increment", fault.Count(t.Unread, "transaction"))
 		}
-		plain.Fprintf(w, "%4d  %s  %s\n", i+1, tidTimeText(t.TID), text)
+		plain.Fprintf(w, "%4d  %s  %s\n", i+1, ui.TIDTimeText(t.TID), text)
 	}
 }
 
@@ -94,19 +97,4 @@ func chosen(m restore.Moments, answer string) string {
 		return moment.Value{TID: m.Newest[i-1].TID, Before: before}.String()
 	}
 	return cmp.Or(answer, "latest")
-}
-
-var errNoAnswer = errors.New("no recovery point was chosen")
-
-// readLine asks a question, and returns the line that is typed. A signal ends the wait. otherwise is the next step if
-// the input ends.
-func readLine(ctx context.Context, in *bufio.Reader, w io.Writer, question, otherwise string) (string, error) {
-	plain.Fprintf(w, "%s ", question)
-	line, err := interruptible(ctx, func() (string, error) { return in.ReadString('\n') })
-	if err != nil {
-		fmt.Fprintln(w)
-		return "", cmp.Or[error](ctx.Err(),
-			fault.New(fault.Usage, "").Because(errNoAnswer).Keeping("nothing was written").Remedy("%s", otherwise))
-	}
-	return strings.TrimSpace(line), nil
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 )
 
 func TestASignalEndsTheWaitForAnAnswer(t *testing.T) {
@@ -14,6 +16,6 @@ func TestASignalEndsTheWaitForAnAnswer(t *testing.T) {
 	defer typed.Close()
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	_, err := readLine(ctx, bufio.NewReader(in), io.Discard, "Which?", "")
+	_, err := ui.ReadLine(ctx, bufio.NewReader(in), io.Discard, "Which?", "")
 	require.ErrorIs(t, err, context.Canceled)
 }

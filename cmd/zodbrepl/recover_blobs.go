@@ -4,37 +4,9 @@ import (
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
-
-// setBlobsOfOutput gives recover the blob directory of a database if the output is its Data.fs. A recovery to another
-// path must not get it, so "blobs" is no ordinary setting of recover. That Data.fs is the default output only with
-// --if-missing, which replaces nothing.
-func (v *values) setBlobsOfOutput(s config.Storage) error {
-	if !v.command.is.has(recovers) {
-		return nil
-	}
-	value := func(name string) string {
-		if _, values := (setting{name: name}).inEnvironment(); values != nil {
-			return values[0]
-		}
-		return first(s, name)
-	}
-	if data := value("data"); v.isOn("if-missing") && !v.isSet("output") && data != "" {
-		if err := v.assign("output", data); err != nil {
-			return err
-		}
-	}
-	if v.isSet("blobs") || v.isOn("no-blobs") {
-		return nil
-	}
-	if blobs := value("blobs"); blobs != "" && site.IsSamePath(value("data"), v.text("output")) {
-		return v.assign("blobs", blobs)
-	}
-	return nil
-}
 
 // watchedBlobs returns the blob directory that the output had as a standby, nil if there is none.
 func (o *recoverOptions) watchedBlobs() *node.Blobs {
@@ -52,8 +24,8 @@ func (o *recoverOptions) refuseForeignBlobs(dir string) error {
 	if dir == "" {
 		return nil
 	}
-	file := o.anyFile()
-	all, _ := file.databases()
+	file := o.AnyFile()
+	all, _ := file.Databases()
 	with := func(matches func(site.Settings) bool) (names []string) {
 		for _, s := range all {
 			if matches(s) {
@@ -66,15 +38,15 @@ func (o *recoverOptions) refuseForeignBlobs(dir string) error {
 	// The first of these that is in the configuration determines the database.
 	for _, databases := range [][]string{
 		with(func(s site.Settings) bool { return site.IsSamePath(s.Data, o.output) }),
-		with(func(s site.Settings) bool { return s.Name == o.storage }),
-		with(func(s site.Settings) bool { return s.Has(o.db.Repository) }),
+		with(func(s site.Settings) bool { return s.Name == o.Storage }),
+		with(func(s site.Settings) bool { return s.Has(o.DB.Repository) }),
 	} {
 		if slices.ContainsFunc(databases, func(name string) bool { return slices.Contains(owners, name) }) {
 			break
 		}
 		if len(databases) > 0 && len(owners) > 0 {
 			return fault.New(fault.Usage, "%s is the blob directory of the database %s in %s, and this recovery is "+
-				"for the database %s", dir, owners[0], file.path, databases[0]).
+				"for the database %s", dir, owners[0], file.Path, databases[0]).
 				Remedy("give the blob directory of the database %s, or a new directory, with --blobs", databases[0])
 		}
 	}

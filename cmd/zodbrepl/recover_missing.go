@@ -8,37 +8,39 @@ import (
 	"path/filepath"
 	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore"
 )
 
 // runRecoveriesIfMissing recovers each database whose Data.fs is missing. For the others no hook runs either: the one
 // before a recovery usually stops the server.
-func runRecoveriesIfMissing(ctx context.Context, r *request) error {
-	if all := r.options.shared(); r.isForSeveral() && (all.given["output"] || all.given["blobs"]) {
+func runRecoveriesIfMissing(ctx context.Context, r *app.Request) error {
+	if all := r.Options.Shared(); r.IsForSeveral() && (all.Given["output"] || all.Given["blobs"]) {
 		return fault.New(fault.Usage, "recover --if-missing: --output and --blobs are for one database").
 			Remedy("omit them, or select a database with --storage")
 	}
-	for _, j := range r.jobs {
-		o := j.options.(*recoverOptions)
-		missing, err := interruptible(ctx, func() (bool, error) { return restore.IsMissing(o.output) })
+	for _, j := range r.Jobs {
+		o := j.Options.(*recoverOptions)
+		missing, err := ui.Interruptible(ctx, func() (bool, error) { return restore.IsMissing(o.output) })
 		if missing || err != nil { // the job reports the error
 			continue
 		}
-		o.isPresent, o.unusable = interruptible(ctx, func() (bool, error) { return o.mayStart(ctx) })
+		o.isPresent, o.unusable = ui.Interruptible(ctx, func() (bool, error) { return o.mayStart(ctx) })
 		if o.isPresent || o.unusable != nil {
-			o.before, o.after = "", ""
+			o.Before, o.After = "", ""
 		}
 	}
-	return eachWithResult(runRecoverIfMissing)(ctx, r)
+	return app.EachWithResult(runRecoverIfMissing)(ctx, r)
 }
 
-func runRecoverIfMissing(ctx context.Context, o *recoverOptions, out *console) (any, error) {
+func runRecoverIfMissing(ctx context.Context, o *recoverOptions, out *ui.Console) (any, error) {
 	if o.output == "" {
 		return nil, fault.New(fault.Usage, "recover --if-missing: --output or the setting data is required")
 	}
@@ -50,11 +52,11 @@ func runRecoverIfMissing(ctx context.Context, o *recoverOptions, out *console) (
 	if err != nil {
 		return nil, err
 	}
-	return res, out.report(res, func(w io.Writer) { printRecovery(w, res) })
+	return res, out.Report(res, func(w io.Writer) { printRecovery(w, res) })
 }
 
-func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (restore.RecoverResult, error) {
-	skipped := restore.RecoverResult{Output: o.output, DryRun: o.dryRun, Skipped: restore.SkippedExists}
+func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *ui.Console) (restore.RecoverResult, error) {
+	skipped := restore.RecoverResult{Output: o.output, DryRun: o.DryRun, Skipped: restore.SkippedExists}
 	if o.isPresent || o.unusable != nil {
 		return skipped, o.unusable
 	}
@@ -75,7 +77,7 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 		return skipped, err
 	}
 	if r.Source, err = restore.SourceFor(ctx, o.output, all, r.Log); r.Source == nil {
-		if errors.Is(err, fault.Diverged) && !o.dryRun { // the suggested recovery needs it, and an image has no mkdir
+		if errors.Is(err, fault.Diverged) && !o.DryRun { // the suggested recovery needs it, and an image has no mkdir
 			_ = durable.MakeDirs(filepath.Dir(o.output))
 		}
 		skipped.Skipped, skipped.Repository = restore.SkippedNew, all[0].String()
@@ -94,11 +96,11 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 		r.Source = union
 		res, err = o.recoverWith(ctx, r, out)
 		for _, damage := range union.Damage() {
-			recordDamage(ctx, &o.common, r.Log, damage)
+			app.RecordDamage(ctx, &o.Common, r.Log, damage)
 		}
 	}
-	if err == nil && isFromTarget && !o.dryRun {
-		evidence.Used{Data: o.output}.NoteNewHost(from) // else check takes the repository for emptied
+	if err == nil && isFromTarget && !o.DryRun {
+		auditstate.Used{Data: o.output}.NoteNewHost(from) // else check takes the repository for emptied
 	}
 	if err == nil {
 		o.warnOfMisfit(ctx, r.Log)
@@ -108,8 +110,8 @@ func (o *recoverOptions) recoverIfMissing(ctx context.Context, out *console) (re
 
 // mayStart examines an output that exists.
 func (o *recoverOptions) mayStart(ctx context.Context) (bool, error) {
-	blobs, closeAll := o.blobs, func() {}
-	if o.noBlobs || o.skipMissingBlobs {
+	blobs, closeAll := o.Blobs, func() {}
+	if o.NoBlobs || o.SkipMissingBlobs {
 		blobs = ""
 	}
 	defer func() { closeAll() }()
@@ -127,12 +129,12 @@ func (o *recoverOptions) openCopies(log *slog.Logger) (all []backend.Source, clo
 			place.Close()
 		}
 	}
-	targets, err := o.db.Shipped()
+	targets, err := o.DB.Shipped()
 	if err != nil {
 		return nil, closeAll, err
 	}
-	for _, where := range append([]string{o.repository}, site.Texts(targets)...) {
-		place, err := o.open(where, log)
+	for _, where := range append([]string{o.Repository}, site.Texts(targets)...) {
+		place, err := o.Open(where, log)
 		if err != nil {
 			return all, closeAll, err
 		}

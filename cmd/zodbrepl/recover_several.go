@@ -7,52 +7,54 @@ import (
 	"os"
 	"path/filepath"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/durable"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/integrity"
 )
 
 // runRecoveries recovers one database, or all of the configuration into a directory.
-func runRecoveries(ctx context.Context, r *request) error {
-	if r.options.(*recoverOptions).ifMissing {
+func runRecoveries(ctx context.Context, r *app.Request) error {
+	if r.Options.(*recoverOptions).ifMissing {
 		return runRecoveriesIfMissing(ctx, r)
 	}
-	if !r.isForSeveral() {
-		return eachWithResult(runRecover)(ctx, r)
+	if !r.IsForSeveral() {
+		return app.EachWithResult(runRecover)(ctx, r)
 	}
-	all := r.options.(*recoverOptions)
-	if all.given["blobs"] || all.stdout {
+	all := r.Options.(*recoverOptions)
+	if all.Given["blobs"] || all.stdout {
 		return fault.New(fault.Usage, "recover: --blobs and --stdout are for one database").
 			Remedy("omit them, or select a database with --storage")
 	}
 	var recovered []integrity.Database
-	err := eachWithResult(func(ctx context.Context, o *recoverOptions, out *console) (any, error) {
+	err := app.EachWithResult(func(ctx context.Context, o *recoverOptions, out *ui.Console) (any, error) {
 		if err := o.intoDirectory(); err != nil {
 			return nil, err
 		}
-		recovered = append(recovered, integrity.Database{Name: o.storage, Path: o.output})
+		recovered = append(recovered, integrity.Database{Name: o.Storage, Path: o.output})
 		return runRecover(ctx, o, out)
 	})(ctx, r)
-	if err != nil || all.dryRun {
+	if err != nil || all.DryRun {
 		return err
 	}
-	out := r.console()
-	checked, err := checkFit(ctx, recovered, out.logger())
-	if err == nil && !out.json {
-		plain.Fprintf(out.resultWriter(), "checked %s between the databases\n", fault.Count(checked, "reference"))
+	out := r.Console()
+	checked, err := checkFit(ctx, recovered, out.Logger())
+	if err == nil && !out.JSON {
+		plain.Fprintf(out.ResultWriter(), "checked %s between the databases\n", fault.Count(checked, "reference"))
 	}
-	return keeping(err, "every database is recovered")
+	return app.Keeping(err, "every database is recovered")
 }
 
 // intoDirectory makes the output and the blob directory those of this database in the directory of --output.
 func (o *recoverOptions) intoDirectory() error {
-	dir := filepath.Join(o.output, o.storage)
-	if o.output = filepath.Join(dir, "Data.fs"); !o.noBlobs {
-		o.blobs = filepath.Join(dir, "blobs")
+	dir := filepath.Join(o.output, o.Storage)
+	if o.output = filepath.Join(dir, "Data.fs"); !o.NoBlobs {
+		o.Blobs = filepath.Join(dir, "blobs")
 	}
-	if o.dryRun {
+	if o.DryRun {
 		return nil
 	}
 	return durable.MakeDirs(dir)
@@ -61,14 +63,14 @@ func (o *recoverOptions) intoDirectory() error {
 // warnOfMisfit checks the references between the configured databases, after the Data.fs of one was replaced. It only
 // warns: the others may be recovered next.
 func (o *recoverOptions) warnOfMisfit(ctx context.Context, log *slog.Logger) {
-	if o.file == nil || o.dryRun || !site.IsSamePath(o.db.Configured.Data, o.output) {
+	if o.File == nil || o.DryRun || !site.IsSamePath(o.DB.Configured.Data, o.output) {
 		return
 	}
-	file, _ := o.file.read() // it was read a moment ago
+	file, _ := o.File.Read() // it was read a moment ago
 	var databases []integrity.Database
 	for _, s := range file.Storages {
-		if _, err := os.Stat(first(s, "data")); err == nil {
-			databases = append(databases, integrity.Database{Name: s.Name, Path: first(s, "data")})
+		if _, err := os.Stat(app.First(s, "data")); err == nil {
+			databases = append(databases, integrity.Database{Name: s.Name, Path: app.First(s, "data")})
 		}
 	}
 	if len(databases) < 2 {

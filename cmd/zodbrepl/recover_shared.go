@@ -9,12 +9,13 @@ import (
 	"os"
 	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/evidence"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -37,10 +38,10 @@ func (o *recoverOptions) keepsBlobs(dir string, log *slog.Logger) func(context.C
 // otherUserOf returns a Data.fs on this host, other than the output, that may use a blob directory; "": there is none.
 // One whose directory is not known counts, unless dir is known to be that of the output.
 func (o *recoverOptions) otherUserOf(ctx context.Context, dir string, source backend.Source) (string, error) {
-	configured, _ := o.anyFile().databases()
-	backedUp := o.db
+	configured, _ := o.AnyFile().Databases()
+	backedUp := o.DB
 	backedUp.Data, backedUp.Blobs = "", ""
-	known := append(slices.Clone(configured), backedUp.Known(adviceLimit).Settings)
+	known := append(slices.Clone(configured), backedUp.Known(app.AdviceLimit).Settings)
 	paths, unread := dataPaths(ctx, source)
 	for _, s := range known {
 		if s.Blobs != "" {
@@ -50,7 +51,7 @@ func (o *recoverOptions) otherUserOf(ctx context.Context, dir string, source bac
 	uses := func(dirs []string) bool {
 		return slices.ContainsFunc(dirs, func(d string) bool { return site.IsSamePath(d, dir) })
 	}
-	return timeout.Get(ctx, timeout.Limit{Where: timeout.Path(dir), After: shortPatience}, func() (string, error) {
+	return timeout.Get(ctx, timeout.Limit{Where: timeout.Path(dir), After: app.ShortPatience}, func() (string, error) {
 		isOwn := uses(blobDirectoriesOf(o.output, known))
 		for _, data := range paths {
 			if _, err := os.Stat(data); errors.Is(err, fs.ErrNotExist) || site.IsSamePath(data, o.output) {
@@ -85,7 +86,7 @@ func dataPaths(ctx context.Context, source backend.Source) (paths []string, _ er
 
 // blobDirectoriesOf returns what the settings, the last backup and the standby's state name for a Data.fs.
 func blobDirectoriesOf(data string, known []site.Settings) []string {
-	dirs := []string{evidence.Used{Data: data}.BlobDirectory()}
+	dirs := []string{auditstate.Used{Data: data}.BlobDirectory()}
 	if st, _, _ := node.ReadState(data); st.Blobs != nil { // without it the directory is unknown
 		dirs = append(dirs, st.Blobs.Directory)
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/internal/config"
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/config"
 )
 
 var update = flag.Bool("update", false, "write docs/configuration.md and testdata/addresses.txt again")
@@ -34,37 +35,37 @@ func isForOneMode(usage string) bool { return strings.HasPrefix(usage, "with --"
 
 // reference returns docs/configuration.md, from the options and the example.
 func reference(t *testing.T) string {
-	file, err := config.Parse("example", []byte(fullExample()), settingNames())
+	file, err := config.Parse("example", []byte(fullExample()), app.SettingNames())
 	require.NoError(t, err)
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(referenceHead, "'", "`"))
-	for _, s := range settings {
+	for _, s := range app.Settings {
 		meaning, options := "", map[string][]string{}
 		var order []string
-		for _, name := range s.commands() {
-			for _, f := range flagsOf(findCommand(name)) {
-				if f.Names()[0] != s.option(name) {
+		for _, name := range commandsOfSetting(s) {
+			for _, f := range flagsOf(app.FindCommand(name)) {
+				if f.Names()[0] != optionOfSetting(s, name) {
 					continue
 				}
 				// The first command explains it, unless it has it only in one mode, or the setting names another.
 				usage := f.(cli.DocGenerationFlag).GetUsage()
-				if meaning == "" || isForOneMode(meaning) && !isForOneMode(usage) || s.name == "after-"+name {
+				if meaning == "" || isForOneMode(meaning) && !isForOneMode(usage) || s.Name == "after-"+name {
 					meaning = usage
 				}
 			}
-			if options[s.option(name)] == nil {
-				order = append(order, s.option(name))
+			if options[optionOfSetting(s, name)] == nil {
+				order = append(order, optionOfSetting(s, name))
 			}
-			options[s.option(name)] = append(options[s.option(name)], name)
+			options[optionOfSetting(s, name)] = append(options[optionOfSetting(s, name)], name)
 		}
 		for i, option := range order {
 			order[i] = fmt.Sprintf("`--%s` of %s", option, strings.Join(options[option], ", "))
 		}
-		values := strings.Join(file.Storages[0].Settings[s.name].Values, ", ")
-		if s.isList() {
-			values = `["` + strings.Join(file.Storages[0].Settings[s.name].Values, `", "`) + `"]`
+		values := strings.Join(file.Storages[0].Settings[s.Name].Values, ", ")
+		if s.IsList() {
+			values = `["` + strings.Join(file.Storages[0].Settings[s.Name].Values, `", "`) + `"]`
 		}
-		cells := []string{"`" + s.name + "`", "`" + values + "`", meaning, strings.Join(order, "; ")}
+		cells := []string{"`" + s.Name + "`", "`" + values + "`", meaning, strings.Join(order, "; ")}
 		for i := range cells {
 			cells[i] = strings.ReplaceAll(cells[i], "|", `\|`)
 		}

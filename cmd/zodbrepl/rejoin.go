@@ -10,25 +10,28 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/audit"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/timeout"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/audit"
+	"zodbrepl/internal/sys/timeout"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/rejoin"
 	"zodbrepl/transport"
 )
 
-func rejoinCommand() *command {
-	return &command{
-		name:  "rejoin",
-		usage: "make a former master a standby of the new one",
-		text: `Finds the last transaction that both nodes have. Saves everything that only
+func rejoinCommand() *app.Command {
+	return &app.Command{
+		Name:  "rejoin",
+		Usage: "make a former master a standby of the new one",
+		Text: `Finds the last transaction that both nodes have. Saves everything that only
 this node has in DATA.FS.diverged-TID (TID is the last common transaction)
 and lists it in DATA.FS.diverged-TID.txt. Then it truncates Data.fs to the
 end of an increment, so that watch continues with deltas. No transaction is
@@ -52,46 +55,46 @@ promoted after this one, or if a server has Data.fs open. It is 5 if both
 nodes were promoted to the same epoch: a person must decide which is the
 master (--yield-promotion). It is another code if another host was promoted,
 or may have been, but cannot be followed yet.`,
-		example:    "zodbrepl rejoin --data /srv/zeo/Data.fs --from /mnt/zodb --dry-run",
-		codes:      []int{3, 4, 5, 6, 75},
-		usual:      "data from blobs dry-run storage",
-		use:        site.Follows | site.Decrypts,
-		is:         hooked | notifies | changesRole,
-		selectedBy: "blobs",
-		unchanged:  noLoss,
-		settings:   "data from blobs" + placeSettings,
-		options:    func() options { return &rejoinOptions{} },
-		run:        eachWithResult(runRejoin),
+		Example:    "zodbrepl rejoin --data /srv/zeo/Data.fs --from /mnt/zodb --dry-run",
+		Codes:      []int{3, 4, 5, 6, 75},
+		Usual:      "data from blobs dry-run storage",
+		Use:        site.Follows | site.Decrypts,
+		Is:         app.Hooked | app.Notifies | app.ChangesRole,
+		SelectedBy: "blobs",
+		Unchanged:  app.NoLoss,
+		Settings:   "data from blobs" + app.PlaceSettings,
+		Options:    func() app.Options { return &rejoinOptions{} },
+		Run:        app.EachWithResult(runRejoin),
 	}
 }
 
 type rejoinOptions struct {
-	common
+	app.Common
 	yieldPromotion bool
 }
 
-func (o *rejoinOptions) flags() []cli.Flag {
-	return o.withPlace(
-		o.dataFlag("the former master's `DATA.FS`"),
-		needed{textFlag(&o.from, "from", "",
+func (o *rejoinOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		o.DataFlag("the former master's `DATA.FS`"),
+		app.Needed{StringFlag: app.TextFlag(&o.From, "from", "",
 			"the `REPOSITORY` that the new master backs up into: a directory, or "+transport.RemoteForms())},
-		textFlag(&o.blobs, "blobs", "", "the blob directory `DIR` of this host; by default the one that watch used"),
-		o.dryRunFlag(),
-		boolFlag(&o.yieldPromotion, "yield-promotion",
+		app.TextFlag(&o.Blobs, "blobs", "", "the blob directory `DIR` of this host; by default the one that watch used"),
+		o.DryRunFlag(),
+		app.BoolFlag(&o.yieldPromotion, "yield-promotion",
 			"if both nodes were promoted to the same epoch: give up the promotion of this node"),
-		o.jsonFlag(), o.verboseFlag(),
+		o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
-func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error) {
-	source, err := o.open(o.from, out.logger())
+func runRejoin(ctx context.Context, o *rejoinOptions, out *ui.Console) (any, error) {
+	source, err := o.Open(o.From, out.Logger())
 	if err != nil {
 		return nil, err
 	}
 	defer source.Close()
-	r := rejoin.Options{Data: o.data, Source: source, Blobs: o.blobs, DryRun: o.dryRun,
-		YieldPromotion: o.yieldPromotion, Log: out.logger()}
-	r.Next = o.advisor().complete(fault.Run("watch", "--from", "REPOSITORY", "--data", "DATA.FS")).String()
+	r := rejoin.Options{Data: o.Data, Source: source, Blobs: o.Blobs, DryRun: o.DryRun,
+		YieldPromotion: o.yieldPromotion, Log: out.Logger()}
+	r.Next = o.Advisor().Complete(fault.Run("watch", "--from", "REPOSITORY", "--data", "DATA.FS")).String()
 	res, err := rejoin.Run(ctx, r)
 	if errors.Is(err, fault.Refused) {
 		stale := timeout.Do(ctx, timeout.Limit{Where: source, After: otherCopiesLimit},
@@ -104,14 +107,14 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *console) (any, error)
 		return nil, err
 	}
 	// Over SFTP, the new master does ship there.
-	if dir := backend.Dir(o.db.From.Local()); dir != "" && len(hints.Targets(ctx, dir)) > 0 &&
+	if dir := backend.Dir(o.DB.From.Local()); dir != "" && len(hints.Targets(ctx, dir)) > 0 &&
 		res.Newest.LastTID == res.Common.LastTID && audit.BacksUpInto(dir) {
 		r.Log.Warn("this is the repository of this host, and it has no transaction of the new master yet",
 			"repository", source, "next", "make the new master ship there, or give watch one of its targets as --from")
 	}
-	return res, out.report(res, func(w io.Writer) {
+	return res, out.Report(res, func(w io.Writer) {
 		isUsual := res.Way == rejoin.Deltas && !res.Only.Packed && (res.Only.Blobs == 0 || res.SavedBlobs != "")
-		if isTerminal(out.stdout) && isUsual && res.Only.Transactions > 0 && !res.DryRun {
+		if ui.IsTerminal(out.Stdout) && isUsual && res.Only.Transactions > 0 && !res.DryRun {
 			printRejoinBriefly(w, res)
 		} else {
 			printRejoin(w, res)
@@ -124,13 +127,13 @@ func printRejoinBriefly(w io.Writer, r rejoin.Result) {
 	plain.Fprintf(w, "%s is a standby of %s (epoch %d, written by %s, the new master)\n", r.Data, r.Source,
 		r.Epoch, r.Host)
 	plain.Fprintf(w, "removed from Data.fs: %s after %s, which %s never received\n",
-		fault.Count(r.Only.Transactions, "transaction"), tidClock(r.Common.LastTID), r.Host)
+		fault.Count(r.Only.Transactions, "transaction"), render.TIDClock(r.Common.LastTID), r.Host)
 	plain.Fprintf(w, "  saved in %s\n", r.Saved)
 	if r.SavedBlobs != "" {
 		plain.Fprintf(w, "  blobs saved in %s\n", r.SavedBlobs)
 	}
-	printNext(w, "", r.Next)
-	printNext(w, "", fmt.Sprintf("read the list in %s.txt, and redo on %s the changes that you need", r.Saved, r.Host))
+	ui.PrintNext(w, "", r.Next)
+	ui.PrintNext(w, "", fmt.Sprintf("read the list in %s.txt, and redo on %s the changes that you need", r.Saved, r.Host))
 }
 
 func printRejoin(w io.Writer, r rejoin.Result) {
@@ -138,7 +141,7 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		plain.Fprintf(w, "%s is a standby of this history already, at position %d: there is nothing to do; watch "+
 			"continues\n", r.Data, r.Common.Position)
 		if !r.DryRun {
-			printNext(w, "", r.Next)
+			ui.PrintNext(w, "", r.Next)
 		}
 		return
 	}
@@ -152,7 +155,7 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		fmt.Fprintln(w, "last common transaction: none")
 	} else {
 		plain.Fprintf(w, "last common transaction: %s (%s), position %d\n", r.Common.LastTID,
-			tidTimeText(r.Common.LastTID), r.Common.Position)
+			ui.TIDTimeText(r.Common.LastTID), r.Common.Position)
 	}
 	printOnly(w, r)
 	if r.Saved != "" {
@@ -198,7 +201,7 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 		fmt.Fprintln(w, "nothing was changed")
 		return
 	}
-	printNext(w, "", r.Next)
+	ui.PrintNext(w, "", r.Next)
 }
 
 func printOnly(w io.Writer, r rejoin.Result) {
@@ -232,15 +235,15 @@ const otherCopiesLimit = 2 * time.Second
 // promotionElsewhere returns a Gap if the source is this host's own repository, and a target that can be read has a
 // later epoch. A script starts the server after a refusal.
 func (o *rejoinOptions) promotionElsewhere(ctx context.Context, source backend.Source, log *slog.Logger) error {
-	if dir := backend.Dir(o.db.From.Local()); dir == "" || !audit.BacksUpInto(dir) {
+	if dir := backend.Dir(o.DB.From.Local()); dir == "" || !audit.BacksUpInto(dir) {
 		return nil
 	}
 	sight := func(src backend.Source) history.Sight {
 		return repository.ReadLog(src).Sight(ctx, history.Line{}, history.Hint{})
 	}
-	here, db := sight(source), o.db
+	here, db := sight(source), o.DB
 	db.Repository = db.From
-	to, _ := o.connect(log) // the source was opened with it
+	to, _ := o.Connect(log) // the source was opened with it
 	to.Timeout = otherCopiesLimit
 	for _, a := range db.OtherCopies(otherCopiesLimit) {
 		other, err := transport.OpenWith(a.String(), to)
@@ -254,7 +257,7 @@ func (o *rejoinOptions) promotionElsewhere(ctx context.Context, source backend.S
 			return fault.New(fault.Gap, "%s is out of date: %s shows that %s was promoted", source, a.Name,
 				there.Epochs[n-1].Host).Keeping("nothing was changed").
 				Remedy("keep ZEO stopped, and see what a rejoin from there would do: %s",
-					fault.Run("rejoin", "--dry-run", "--data", o.data, "--from", a))
+					fault.Run("rejoin", "--dry-run", "--data", o.Data, "--from", a))
 		}
 	}
 	return nil

@@ -11,25 +11,27 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/browse"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/heal"
-	"zodbrepl/internal/look"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/timeout"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/sys/timeout"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/repair"
 )
 
-func repairCommand() *command {
-	return &command{
-		name:  "repair",
-		usage: "restore damaged parts of a Data.fs or of a repository",
-		text: `With -f, repair compares Data.fs with its backups, and writes the good bytes
+func repairCommand() *app.Command {
+	return &app.Command{
+		Name:  "repair",
+		Usage: "restore damaged parts of a Data.fs or of a repository",
+		Text: `With -f, repair compares Data.fs with its backups, and writes the good bytes
 over each damaged range. Transactions that are not backed up yet stay as they
 are. The overwritten bytes are saved as DATA.FS.overwritten-TIME. Stop the
 ZEO server first, or on a standby watch: repair takes ZODB's lock. With
@@ -45,47 +47,47 @@ be damaged, or if Data.fs needs nothing. --from may be a blob directory.
 Everything that repair writes is verified by its hash, so it can be killed
 and run again. It lists the damage that it cannot repair, changes nothing
 there, and exits with code 4.`,
-		example: "zodbrepl repair -f /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --blobs /srv/zeo/blobs\n" +
+		Example: "zodbrepl repair -f /srv/zeo/Data.fs -r /var/backups/zodb \\\n   --blobs /srv/zeo/blobs\n" +
 			"zodbrepl repair -r /var/backups/zodb --from /mnt/zodb",
-		codes:     []int{4, 5, 6, 75},
-		usual:     "data repository blobs from dry-run storage",
-		use:       site.Examines | site.Repairs | site.Decrypts,
-		unchanged: "no intact data was changed",
-		settings:  "data repository blobs jobs" + placeSettings,
-		unused:    []unused{{"blobs", "requires --data; a repository is repaired with its blobs", without("data")}},
-		options:   func() options { return &repairOptions{} },
-		run:       each(runRepair),
+		Codes:     []int{4, 5, 6, 75},
+		Usual:     "data repository blobs from dry-run storage",
+		Use:       site.Examines | site.Repairs | site.Decrypts,
+		Unchanged: "no intact data was changed",
+		Settings:  "data repository blobs jobs" + app.PlaceSettings,
+		Unused:    []app.Unused{{Options: "blobs", Why: "requires --data; a repository is repaired with its blobs", When: app.Without("data")}},
+		Options:   func() app.Options { return &repairOptions{} },
+		Run:       app.Each(runRepair),
 	}
 }
 
-type repairOptions struct{ common }
+type repairOptions struct{ app.Common }
 
-func (o *repairOptions) flags() []cli.Flag {
-	return o.withPlace(
-		textFlag(&o.data, "data f", "", "repair `DATA.FS`, of a master or a standby"),
-		o.repositoryFlag(),
-		textFlag(&o.blobs, "blobs", "", "also repair the blobs of DATA.FS in the blob directory `DIR`"),
-		textFlag(&o.from, "from", "", "a copy of the `REPOSITORY` with the good files, besides the targets"),
-		o.dryRunFlag(), o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
+func (o *repairOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		app.TextFlag(&o.Data, "data f", "", "repair `DATA.FS`, of a master or a standby"),
+		o.RepositoryFlag(),
+		app.TextFlag(&o.Blobs, "blobs", "", "also repair the blobs of DATA.FS in the blob directory `DIR`"),
+		app.TextFlag(&o.From, "from", "", "a copy of the `REPOSITORY` with the good files, besides the targets"),
+		o.DryRunFlag(), o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
-func runRepair(ctx context.Context, o *repairOptions, out *console) error {
-	if o.db.From.Is(o.db.Repository) {
-		return fault.New(fault.Usage, "repair: --from %s is the repository itself", o.from)
+func runRepair(ctx context.Context, o *repairOptions, out *ui.Console) error {
+	if o.DB.From.Is(o.DB.Repository) {
+		return fault.New(fault.Usage, "repair: --from %s is the repository itself", o.From)
 	}
 	places, err := o.openAll(out)
 	for _, p := range places {
 		defer p.Close()
 	}
-	if errors.Is(err, fault.Usage) && o.db.Repository.Key != "" && o.db.From.Key != "" && o.isKeyTyped {
+	if errors.Is(err, fault.Usage) && o.DB.Repository.Key != "" && o.DB.From.Key != "" && o.IsKeyTyped {
 		return fault.New(nil, "").Because(err).Remedy("%s\n--key applies to both copies; if only one is encrypted, "+
 			"put the key into its URL instead: file:///PATH?key=/PATH/recovery.key", fault.Advice(err))
 	} else if err != nil {
 		return err
 	}
 	needsDats := sync.OnceValue(func() bool { return heal.NeedsDats(ctx, places[0]) })
-	if o.data == "" && len(places) == 1 && !needsDats() {
+	if o.Data == "" && len(places) == 1 && !needsDats() {
 		return fault.New(fault.Usage, "repair: no other copy of %s is known, so --from is required", places[0]).
 			Remedy("give a target or another copy with --from\n" +
 				"without a copy, the recovery points that need a damaged file stay lost: run backup --full on the " +
@@ -95,35 +97,35 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 	for _, p := range places {
 		sources = append(sources, p)
 	}
-	tell, tellBlobs, done := out.siteProgress("repair")
-	local := backend.Dir(o.db.Repository.Local())
+	tell, tellBlobs, done := out.SiteProgress("repair")
+	local := backend.Dir(o.DB.Repository.Local())
 	ofRepository := func() (repair.Result, error) {
-		r := repair.RepositoryOptions{Place: places[0], Others: sources[1:], Local: local, DryRun: o.dryRun,
-			Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs, Log: out.logger()}
-		if o.from != "" {
+		r := repair.RepositoryOptions{Place: places[0], Others: sources[1:], Local: local, DryRun: o.DryRun,
+			Jobs: o.Jobs, Progress: tell, BlobProgress: tellBlobs, Log: out.Logger()}
+		if o.From != "" {
 			r.From, r.Others = sources[1], sources[2:]
 		} else if len(sources) == 1 { // its own log has the lines of a .dat
 			r.From = sources[0]
 		}
-		if dir := o.db.From.Dir; isBlobDirectory(ctx, dir) {
+		if dir := o.DB.From.Dir; isBlobDirectory(ctx, dir) {
 			r.From = heal.BlobDirectory(dir)
 		}
 		return repair.Repository(ctx, r)
 	}
 	var res repair.Result
-	isRepositoryFirst := (o.data == "" || o.includesRepository(ctx, places[0])) && (len(places) > 1 || needsDats())
+	isRepositoryFirst := (o.Data == "" || o.includesRepository(ctx, places[0])) && (len(places) > 1 || needsDats())
 	if isRepositoryFirst {
 		res, err = ofRepository()
 	}
-	if _, lost := os.Stat(o.data); o.data != "" && ctx.Err() == nil && (lost == nil || res.Repository == "") {
-		o.data = site.Absolute(o.data)
-		data, failed := repair.Data(ctx, repair.DataOptions{Path: o.data, Blobs: site.Absolute(o.blobs),
-			Sources: sources, DryRun: o.dryRun, Jobs: o.jobs, Progress: tell, BlobProgress: tellBlobs,
-			Log: out.logger()})
+	if _, lost := os.Stat(o.Data); o.Data != "" && ctx.Err() == nil && (lost == nil || res.Repository == "") {
+		o.Data = site.Absolute(o.Data)
+		data, failed := repair.Data(ctx, repair.DataOptions{Path: o.Data, Blobs: site.Absolute(o.Blobs),
+			Sources: sources, DryRun: o.DryRun, Jobs: o.Jobs, Progress: tell, BlobProgress: tellBlobs,
+			Log: out.Logger()})
 		// No server waits for this repair, and "nothing needs a repair" must hold for the backups too.
-		if failed == nil && data.Bytes+data.FileCount == 0 && !isRepositoryFirst && !o.isDataTyped {
-			_, err = verify.Repository(ctx, places[0], verify.Options{Local: local, Jobs: o.jobs, Progress: tell,
-				Record: !o.dryRun, Log: out.logger()})
+		if failed == nil && data.Bytes+data.FileCount == 0 && !isRepositoryFirst && !o.IsDataTyped {
+			_, err = verify.Repository(ctx, places[0], verify.Options{Local: local, Jobs: o.Jobs, Progress: tell,
+				Record: !o.DryRun, Log: out.Logger()})
 			if fault.IsDamage(err) && len(places) > 1 || err == nil && needsDats() {
 				res, err = ofRepository()
 			}
@@ -140,7 +142,7 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		next := fault.NextStep(err)
 		for _, p := range places {
 			if sealed := backend.RequireUnsealed(p); sealed != nil {
-				out.logger().Warn("an encrypted target was not used", "target", p, "err", sealed, "next",
+				out.Logger().Warn("an encrypted target was not used", "target", p, "err", sealed, "next",
 					"give the path of recovery.key with --key")
 				next = fault.Stepf("to read that target too: %s\n%s", o.withRecoveryKey(p),
 					cmp.Or(fault.Advice(err), fault.Stepf("%s", fault.FurtherCopy)))
@@ -152,10 +154,10 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 		return err
 	}
 	var damaged damagedObjects
-	damaged.addReported(res.Found, o.data, err)
+	damaged.addReported(res.Found, o.Data, err)
 	damaged.Add(res.OIDs...)
-	doc := repairDocument{res, damaged.places(ctx, o.newProgress(out), o.data, places[0])}
-	return cmp.Or(err, out.report(doc, func(w io.Writer) {
+	doc := repairDocument{res, damaged.places(ctx, o.NewProgress(out), o.Data, places[0])}
+	return cmp.Or(err, out.Report(doc, func(w io.Writer) {
 		printRepair(w, res)
 		printPlaces(w, doc.Places)
 	}))
@@ -164,11 +166,11 @@ func runRepair(ctx context.Context, o *repairOptions, out *console) error {
 // repairDocument is the result of repair in JSON.
 type repairDocument struct {
 	repair.Result
-	Places []look.Place `json:"damaged_objects,omitempty"`
+	Places []browse.Place `json:"damaged_objects,omitempty"`
 }
 
 func isBlobDirectory(ctx context.Context, dir string) bool {
-	return dir != "" && timeout.Do(ctx, briefly(dir), func() error {
+	return dir != "" && timeout.Do(ctx, app.Briefly(dir), func() error {
 		_, err := os.Stat(filepath.Join(dir, filestorage.BlobLayoutFile))
 		return err
 	}) == nil && !hasBackups(ctx, backend.Dir(dir))
@@ -176,36 +178,36 @@ func isBlobDirectory(ctx context.Context, dir string) bool {
 
 // withRecoveryKey returns the same repair from an encrypted target, with the key that decrypts everything.
 func (o *repairOptions) withRecoveryKey(target backend.Source) fault.Command {
-	again := fault.Run("repair", "-r", o.repository, "--from", target)
-	if o.data != "" {
-		again = again.With("-f", o.data)
+	again := fault.Run("repair", "-r", o.Repository, "--from", target)
+	if o.Data != "" {
+		again = again.With("-f", o.Data)
 	}
-	if o.data != "" && o.blobs != "" {
-		again = again.With("--blobs", site.Absolute(o.blobs))
+	if o.Data != "" && o.Blobs != "" {
+		again = again.With("--blobs", site.Absolute(o.Blobs))
 	}
 	return again.With("--key", "RECOVERY.KEY")
 }
 
 // includesRepository reports whether the repair of a configured Data.fs is that of its repository too.
 func (o *repairOptions) includesRepository(ctx context.Context, repo backend.Source) bool {
-	if o.isDataTyped {
+	if o.IsDataTyped {
 		return false
 	}
 	_, isDamaged := finding.Open(ctx, "", repo).Get(finding.DamagedRepository)
-	return isDamaged || o.isRepositoryTyped
+	return isDamaged || o.IsRepositoryTyped
 }
 
 // openAll opens the repository, --from and the other copies. None is connected to before it is needed.
-func (o *repairOptions) openAll(out *console) (places []backend.Place, err error) {
-	for _, a := range append([]site.Address{o.db.Repository, o.db.From}, o.db.OtherCopies(shortPatience)...) {
-		open := o.open // a target that writer.key seals still has the blob lists
+func (o *repairOptions) openAll(out *ui.Console) (places []backend.Place, err error) {
+	for _, a := range append([]site.Address{o.DB.Repository, o.DB.From}, o.DB.OtherCopies(app.ShortPatience)...) {
+		open := o.Open // a target that writer.key seals still has the blob lists
 		switch {
-		case a.Name == "", a.Is(o.db.From) && len(places) > 1:
+		case a.Name == "", a.Is(o.DB.From) && len(places) > 1:
 			continue
-		case a == o.db.Repository, a == o.db.From:
-			open = o.openUnsealed
+		case a == o.DB.Repository, a == o.DB.From:
+			open = o.OpenUnsealed
 		}
-		place, err := open(a.String(), out.logger())
+		place, err := open(a.String(), out.Logger())
 		if err != nil {
 			return places, err
 		}
@@ -226,8 +228,8 @@ func printRepair(w io.Writer, r repair.Result) {
 	if r.Saved != "" {
 		plain.Fprintf(w, "the damaged bytes are saved in %s\n", r.Saved)
 	}
-	printSome(w, verb, r.Files, r.FileCount)
-	printSome(w, "NOT REPAIRED", r.Problems, int64(len(r.Problems)))
+	ui.PrintSome(w, verb, r.Files, r.FileCount)
+	ui.PrintSome(w, "NOT REPAIRED", r.Problems, int64(len(r.Problems)))
 	if r.OK && r.Bytes+r.FileCount == 0 {
 		plain.Fprintf(w, "nothing needs a repair\n")
 	}

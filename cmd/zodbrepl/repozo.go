@@ -11,19 +11,22 @@ import (
 	"runtime"
 	"sync"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
+	"zodbrepl/cmd/zodbrepl/internal/journald"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/hook"
-	"zodbrepl/internal/journald"
 	"zodbrepl/internal/notify"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/notify/hook"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -31,18 +34,18 @@ import (
 
 // repozoCommand is repozo's entry in the list of commands. run passes its command line to runRepozo before cli sees
 // it, because getopt has other rules than cli.
-func repozoCommand() *command {
-	return &command{name: "repozo", usage: repozoPurpose,
-		usual:     "backup recover verify repository file full quick gzip date output blobs",
-		arguments: []string{"-B|-R|-V"}, text: repozoHelp, example: repozoExample, ownCodes: repozoExits,
-		ownShortHelp: repozoShortHelp,
-		unchanged:    "Data.fs and the newest backup are unchanged",
-		options:      func() options { return &common{} }}
+func repozoCommand() *app.Command {
+	return &app.Command{Name: "repozo", Usage: repozoPurpose,
+		Usual:     "backup recover verify repository file full quick gzip date output blobs",
+		Arguments: []string{"-B|-R|-V"}, Text: repozoHelp, Example: repozoExample, OwnCodes: repozoExits,
+		OwnShortHelp: repozoShortHelp,
+		Unchanged:    "Data.fs and the newest backup are unchanged",
+		Options:      func() app.Options { return &app.Common{} }}
 }
 
 // runRepozo runs repozo. It returns 0, or 1 with the message on stderr; repozo has no other exit code.
 func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	atTerminal := isTerminal(stderr)
+	atTerminal := ui.IsTerminal(stderr)
 	stderr = journald.Wrap(stderr, func(w io.Writer) io.Writer { return &plain.Writer{W: w} })
 	o, err := parseRepozo(args)
 	if err == nil && o.help && !o.fullHelp {
@@ -55,15 +58,15 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 			level = slog.LevelInfo
 		}
 		r := &repozo{repozoOptions: o, stdout: stdout, stderr: stderr,
-			log: slog.New(newHandler(stderr, "text", level))}
-		db := o.paths().db
-		if err = worksOn(runtime.GOOS, repozoCommand(), os.Geteuid()); err == nil {
-			r.dir, err = localRepository(db.Repository)
+			log: slog.New(ui.NewHandler(stderr, "text", level))}
+		db := o.paths().DB
+		if err = app.WorksOn(runtime.GOOS, repozoCommand(), os.Geteuid()); err == nil {
+			r.dir, err = app.LocalRepository(db.Repository)
 		}
 		if err == nil {
-			defer warnOfForeignFiles(r.log)()
+			defer ui.WarnOfForeignFiles(r.log)()
 			if err = r.run(ctx); o.recover && r.hasLog() {
-				recordDamage(ctx, &common{is: readsOne, db: db}, r.log, err)
+				app.RecordDamage(ctx, &app.Common{Is: app.ReadsOne, DB: db}, r.log, err)
 			}
 		}
 	}
@@ -71,7 +74,7 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 	text := func(err error) string { return o.errorText(ctx, err) }
 	if !o.help && o.backup && (err == nil || fault.ExitCode(err) == 75) && !atTerminal && notify.ByCron() {
 		// A long run is no reason for a mail each minute. Programs that wrap repozo expect every other error.
-		notify.New(ctx, notify.Config{Operation: "repozo", Cron: true, Stores: o.paths().reportedStores(),
+		notify.New(ctx, notify.Config{Operation: "repozo", Cron: true, Stores: o.paths().ReportedStores(),
 			Hooks: &hook.Runner{Data: o.file}}).End(ctx, err, failure, text)
 	} else if err != nil {
 		fmt.Fprint(failure, text(err))
@@ -80,13 +83,13 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 }
 
 // paths returns the options that a command of zodbrepl would have. repozo reads no configuration.
-func (o repozoOptions) paths() *common {
-	c := &common{command: "repozo", data: cmp.Or(o.file, o.output), repository: o.repository}
+func (o repozoOptions) paths() *app.Common {
+	c := &app.Common{Command: "repozo", Data: cmp.Or(o.file, o.output), Repository: o.repository}
 	of := site.Sources{Options: site.Settings{Blobs: o.blobs, Repository: site.Parse(o.repository)}}
 	if o.backup {
-		c.use, of.Use = site.Ships, site.Ships
+		c.Use, of.Use = site.Ships, site.Ships
 	}
-	c.db, _ = site.Resolve(of) // it has no targets
+	c.DB, _ = site.Resolve(of) // it has no targets
 	return c
 }
 
@@ -94,12 +97,12 @@ func (o repozoOptions) errorText(ctx context.Context, err error) string {
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		err = errors.New("stopped by a signal")
 	}
-	a := o.paths().advisor()
+	a := o.paths().Advisor()
 	if o.recover {
-		a.recovery = &recoveryAdvice{output: o.output, blobs: o.blobs,
-			switches: map[string]bool{"stdout": o.output == ""}}
+		a.Recovery = &app.RecoveryAdvice{Output: o.output, Blobs: o.blobs,
+			Switches: map[string]bool{"stdout": o.output == ""}}
 	}
-	return "repozo: " + fault.Explain(a.explain(complete(err, "repozo"))) + "\n"
+	return "repozo: " + fault.Explain(a.Explain(app.Complete(err, "repozo"))) + "\n"
 }
 
 // repozo is one run of repozo.
@@ -141,18 +144,18 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 		Blobs: incremental.BlobOptions{Directory: r.blobs, None: r.noBlobs, Told: new(sync.Once)},
 	}
 	if r.killOld {
-		own := r.paths().db.Repository
+		own := r.paths().DB.Repository
 		o.Veto = survivors{own: own, pruned: own, place: r.dir, to: transport.Options{Log: r.log}}.veto
 	}
 	if r.gzip {
 		o.Codec = "gzip"
 	}
-	a := &auditor{repo: r.dir, data: r.file, blobs: r.blobs, to: transport.Options{Log: r.log}}
+	a := &auditor.Runner{Repo: r.dir, Data: r.file, Blobs: r.blobs, To: transport.Options{Log: r.log}}
 	heals := func(err error) bool { // a full in the place of a lost entry would diverge from the targets
 		if err != nil {
-			a.backedUp(err)
+			a.BackedUp(err)
 		}
-		return mayBeDamage(err) && len(site.ShippedFrom(ctx, r.dir)) > 0 && a.turn(ctx)
+		return auditor.MayBeDamage(err) && len(site.ShippedFrom(ctx, r.dir)) > 0 && a.Turn(ctx)
 	}
 	// A ship of this host may send patches.
 	o, err := transport.Prepare(ctx, transport.ContinueOptions{Repository: r.dir, Data: o.Data}, o)
@@ -184,8 +187,8 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.backedUp(nil)
-	defer a.turn(ctx)
+	a.BackedUp(nil)
+	defer a.Turn(ctx)
 	switch {
 	case damaged != nil:
 		r.log.Warn("a new full backup was made, because the newest chain cannot be used", "increment", res.File, "err",
@@ -245,7 +248,7 @@ func (r *repozo) makeData(ctx context.Context) error {
 	switch {
 	case r.output != "":
 		o.Output = r.output
-	case isTerminal(r.stdout):
+	case ui.IsTerminal(r.stdout):
 		return repozoUsage("standard output is a terminal, and a Data.fs is binary: redirect it, or use --output")
 	default:
 		o.Stdout = r.stdout
@@ -266,7 +269,7 @@ func (r *repozo) makeData(ctx context.Context) error {
 
 func (r *repozo) verifyAll(ctx context.Context) error {
 	checks := incrementChecks{verbose: r.verbose}
-	defer checks.close()
+	defer checks.Close()
 	res, err := verify.Repository(ctx, r.dir,
 		verify.Options{Quick: r.quick, Record: r.hasLog(), Each: checks.take, Log: r.log})
 	if err != nil || r.verbose {

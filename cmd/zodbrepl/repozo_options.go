@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/internal/fault"
 )
 
@@ -98,7 +99,7 @@ func parseRepozo(args []string) (o repozoOptions, err error) {
 		})
 		return o, nil
 	}
-	paths := map[*string]func(string) (string, error){&o.file: cleanFile, &o.output: cleanFile, &o.blobs: cleanPath}
+	paths := map[*string]func(string) (string, error){&o.file: app.CleanFile, &o.output: app.CleanFile, &o.blobs: app.CleanPath}
 	for path, clean := range paths {
 		if *path == "" {
 			continue

@@ -10,7 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/journald"
+	"zodbrepl/cmd/zodbrepl/internal/journald"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 )
 
 // reviewing runs the tests, and fails if one of them has provoked a next step with a fault.
@@ -63,7 +64,7 @@ func TestTheReviewFindsEachKindOfFault(t *testing.T) {
 func TestTheReviewSeesTerminalsAndTheJournal(t *testing.T) {
 	var printed excerpt
 	var journal strings.Builder
-	require.Same(t, os.Stdout, fileOf(printed.tee(os.Stdout)))
+	require.Same(t, os.Stdout, ui.FileOf(printed.tee(os.Stdout)))
 	fmt.Fprint(journald.At(printed.tee(journald.Stream{W: &journal}), slog.LevelError), "  next: a\n    b\n")
 	require.Equal(t, "<3>  next: a\n<3>    b\n", journal.String())
 	require.Equal(t, []string{"    b", "a"}, stepsIn(printed.String()))

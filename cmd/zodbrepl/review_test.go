@@ -15,8 +15,9 @@ import (
 	"sync"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/journald"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/journald"
 )
 
 // Every run of the program in these tests, in a process of its own or not, is reviewed: each command in a next step
@@ -139,8 +140,8 @@ func stepsIn(text string) (lines []string) {
 }
 
 // wordsOf returns the words of the command with which a text begins, as a shell reads them.
-func wordsOf(c *command, text string) (words []string) {
-	flags := c.acceptedFlags()
+func wordsOf(c *app.Command, text string) (words []string) {
+	flags := c.AcceptedFlags()
 	for isValue, arguments := false, 0; ; {
 		m := shellWord.FindStringSubmatch(text)
 		if m == nil {
@@ -151,9 +152,9 @@ func wordsOf(c *command, text string) (words []string) {
 		case isValue:
 			isValue = false
 		case strings.HasPrefix(word, "-"):
-			f, ok := findFlag(flags, strings.TrimLeft(word, "-")).(interface{ TakesValue() bool })
+			f, ok := app.FindFlag(flags, strings.TrimLeft(word, "-")).(interface{ TakesValue() bool })
 			isValue = ok && f.TakesValue()
-		case !c.takes(arguments), arguments < len(c.arguments) && strings.ContainsAny(word, "/."):
+		case !c.Takes(arguments), arguments < len(c.Arguments) && strings.ContainsAny(word, "/."):
 			arguments++
 		default:
 			return words
@@ -168,7 +169,7 @@ func wordsOf(c *command, text string) (words []string) {
 // review returns the faults of the next steps that a command line has printed.
 func review(args []string, printed string) (faults []string) {
 	lines := stepsIn(printed)
-	run := sync.OnceValues(func() ([]*common, error) { return optionsOf(args) })
+	run := sync.OnceValues(func() ([]*app.Common, error) { return optionsOf(args) })
 	for _, line := range lines {
 		if strings.Contains(line, `\x0a`) && !strings.Contains(strings.Join(args, ""), "\n") {
 			faults = append(faults, "an escaped line break: "+line)
@@ -179,17 +180,17 @@ func review(args []string, printed string) (faults []string) {
 			}
 		}
 		for _, at := range commandAt.FindAllStringSubmatchIndex(line, -1) {
-			c := findCommand(line[at[2]:at[3]])
-			if c == nil || c.ownShortHelp != "" {
+			c := app.FindCommand(line[at[2]:at[3]])
+			if c == nil || c.OwnShortHelp != "" {
 				continue
 			}
 			words := wordsOf(c, line[at[1]:])
 			if slices.Contains(words, "--help") || mention.MatchString(line[at[1]:]) {
 				continue
 			}
-			p := printedCommand{command: c, words: words, line: line, all: strings.Join(lines, "\n")}
+			p := printedCommand{Command: c, words: words, line: line, all: strings.Join(lines, "\n")}
 			if err := p.check(run()); err != nil {
-				faults = append(faults, fmt.Sprintf("%v: [%s %s] in: %s", err, c.name, strings.Join(words, " "), line))
+				faults = append(faults, fmt.Sprintf("%v: [%s %s] in: %s", err, c.Name, strings.Join(words, " "), line))
 			}
 		}
 	}
@@ -197,16 +198,16 @@ func review(args []string, printed string) (faults []string) {
 }
 
 // optionsOf resolves a command line as the program does, and returns the options for each database.
-func optionsOf(args []string) (all []*common, err error) {
+func optionsOf(args []string) (all []*app.Common, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), reviewLimit)
 	defer cancel()
-	if args = commandFirst(args); commandOf(args).ownShortHelp != "" {
+	if args = app.CommandFirst(args); app.CommandOf(args).OwnShortHelp != "" {
 		o, err := parseRepozo(args[2:])
-		return []*common{o.paths()}, err
+		return []*app.Common{o.paths()}, err
 	}
-	r, err := newRequest(ctx, args, io.Discard, io.Discard)
-	for _, j := range r.jobs {
-		all, err = append(all, j.options.shared()), cmp.Or(err, j.unresolved, j.invalid)
+	r, err := app.NewRequest(ctx, args, io.Discard, io.Discard)
+	for _, j := range r.Jobs {
+		all, err = append(all, j.Options.Shared()), cmp.Or(err, j.Unresolved, j.Invalid)
 	}
 	return all, err
 }
@@ -219,24 +220,24 @@ func isRefused(args []string, option string) bool {
 
 // printedCommand is a command in a next step.
 type printedCommand struct {
-	*command
+	*app.Command
 	words     []string
 	line, all string // its alternative, and all that were printed
 }
 
 // check returns why the command does not work. runs are the options of the command line that has printed it.
-func (p printedCommand) check(runs []*common, invalid error) error {
-	line := slices.Concat([]string{"zodbrepl", p.name}, p.words)
-	if _, err := parse(line, io.Discard, io.Discard); err != nil || invalid != nil { // it corrects one mistake
+func (p printedCommand) check(runs []*app.Common, invalid error) error {
+	line := slices.Concat([]string{"zodbrepl", p.Name}, p.words)
+	if _, err := app.Parse(line, io.Discard, io.Discard); err != nil || invalid != nil { // it corrects one mistake
 		return err
 	}
-	d := newDraft(p.command, p.words)
+	d := app.NewDraft(p.Command, p.words)
 	switch {
-	case onAnotherHost.MatchString(p.line) && d.has("config"):
+	case onAnotherHost.MatchString(p.line) && d.Has("config"):
 		return errors.New("another host gets the --config of this one")
-	case cmp.Or(d.path("data"), d.path("repository"), d.path("from")) != "":
+	case cmp.Or(d.Path("data"), d.Path("repository"), d.Path("from")) != "":
 	case onAnotherHost.MatchString(p.line), onTheMaster.MatchString(p.line),
-		strings.Contains(p.all, "run that "+p.name+" on the master,"):
+		strings.Contains(p.all, "run that "+p.Name+" on the master,"):
 		return nil
 	}
 	all, err := optionsOf(line)
@@ -246,26 +247,26 @@ func (p printedCommand) check(runs []*common, invalid error) error {
 		return err
 	}
 	c, run := all[0], runs[0]
-	if i := slices.IndexFunc(runs, func(r *common) bool { return r.storage == c.storage }); i >= 0 {
+	if i := slices.IndexFunc(runs, func(r *app.Common) bool { return r.Storage == c.Storage }); i >= 0 {
 		run = runs[i]
 	}
-	if run.storage != "" && len(all) > len(runs) {
+	if run.Storage != "" && len(all) > len(runs) {
 		return errors.New("it is for all databases")
 	}
 	return cmp.Or(p.checkPlaceholders(d, run), p.checkDatabase(d, c, run))
 }
 
 // checkPlaceholders allows only those that are explained, and whose value the run does not have.
-func (p printedCommand) checkPlaceholders(d *draft, run *common) error {
-	has := map[string]bool{"data": run.data != "", "blobs": run.blobs != "",
-		"repository": run.repository != "" && !p.use.Has(site.Ships|site.Promotes),
-		"from":       run.from != "" && run.use.Has(site.Follows), p.optionOf("targets"): len(run.db.Targets) > 0}
-	for _, o := range d.options {
-		switch value := cmp.Or(o.value, o.spelled); {
+func (p printedCommand) checkPlaceholders(d *app.Draft, run *app.Common) error {
+	has := map[string]bool{"data": run.Data != "", "blobs": run.Blobs != "",
+		"repository": run.Repository != "" && !p.Use.Has(site.Ships|site.Promotes),
+		"from":       run.From != "" && run.Use.Has(site.Follows), p.OptionOf("targets"): len(run.DB.Targets) > 0}
+	for _, o := range d.Options {
+		switch value := cmp.Or(o.Value, o.Spelled); {
 		case !placeholder.MatchString(value):
 		case !strings.Contains(p.all, "for "+value+", give"):
 			return fmt.Errorf("nothing says what to give for %s", value)
-		case has[o.name] && value != "EMPTY-DIR" && (value != "OTHER" || len(run.db.Targets) > 0):
+		case has[o.Name] && value != "EMPTY-DIR" && (value != "OTHER" || len(run.DB.Targets) > 0):
 			return fmt.Errorf("the run knows what %s stands for", value)
 		}
 	}
@@ -273,26 +274,26 @@ func (p printedCommand) checkPlaceholders(d *draft, run *common) error {
 }
 
 // checkDatabase compares the options of the command with those of the run.
-func (p printedCommand) checkDatabase(d *draft, c, run *common) error {
+func (p printedCommand) checkDatabase(d *app.Draft, c, run *app.Common) error {
 	switch {
-	case p.is.has(needsTarget) && len(c.db.Targets) == 0:
+	case p.Is.Has(app.NeedsTarget) && len(c.DB.Targets) == 0:
 		return errors.New("it has no target")
-	case p.use.Has(site.Ships) && c.db.Repository.Local() == "":
+	case p.Use.Has(site.Ships) && c.DB.Repository.Local() == "":
 		return errors.New("its repository is not a plain directory")
-	case p.use.Has(site.Repairs) && c.data == "" && c.db.OtherCopies(reviewLimit) == nil:
+	case p.Use.Has(site.Repairs) && c.Data == "" && c.DB.OtherCopies(reviewLimit) == nil:
 		return errors.New("it knows no other copy")
-	case c.storage != "" && run.storage != "" && c.storage != run.storage,
-		c.data != "" && run.data != "" && !d.has("data") && !site.IsSamePath(c.data, run.data):
+	case c.Storage != "" && run.Storage != "" && c.Storage != run.Storage,
+		c.Data != "" && run.Data != "" && !d.Has("data") && !site.IsSamePath(c.Data, run.Data):
 		return errors.New("it is for another database")
 	}
-	for _, a := range c.db.Addresses() {
-		own := a.Among(run.db.Addresses()...)
-		switch isSource := a == c.db.Repository || a == c.db.From; {
+	for _, a := range c.DB.Addresses() {
+		own := a.Among(run.DB.Addresses()...)
+		switch isSource := a == c.DB.Repository || a == c.DB.From; {
 		case own.Key != "" && a.Key == "":
 			return fmt.Errorf("%s has lost its key", a)
 		case a.IsBucket && !strings.Contains(a.String(), "?") && strings.Contains(own.String(), "?"):
 			return fmt.Errorf("%s has lost its options", a)
-		case isSource && p.use.Has(site.Decrypts) && !d.has("quick") && a.IsSealed():
+		case isSource && p.Use.Has(site.Decrypts) && !d.Has("quick") && a.IsSealed():
 			return fmt.Errorf("the key of %s cannot decrypt", a)
 		}
 	}

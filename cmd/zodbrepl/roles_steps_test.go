@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"

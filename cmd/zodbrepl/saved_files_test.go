@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
 )
 
 func inUTF16(ascii string) string {
@@ -63,11 +65,11 @@ func TestSavedConfigurationWithAnErrorDoesNotLoseItsKey(t *testing.T) {
 func TestSavedValueMayBeInUTF16OrEndWithSpaces(t *testing.T) {
 	inEmptyDirectory(t)
 	require.NoError(t, os.WriteFile("f", []byte(inUTF16("/a\r\n/b\r\n")), 0o600))
-	values, err := readValues("f", true)
+	values, err := app.ReadValues("f", true)
 	require.NoError(t, err)
 	require.Equal(t, []string{"/a", "/b"}, values)
 	require.NoError(t, os.WriteFile("f", []byte("zstd \n \n"), 0o600))
-	values, err = readValues("f", false)
+	values, err = app.ReadValues("f", false)
 	require.NoError(t, err)
 	require.Equal(t, []string{"zstd"}, values)
 }

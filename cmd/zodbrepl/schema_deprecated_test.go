@@ -10,7 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/legacy"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/repo/legacy"
 )
 
 // deprecations walks the schemas along legacy.ResultKeys.
@@ -93,7 +94,7 @@ func TestTheDeprecatedKeysOfTheSchemasAreThoseOfTheFirstRelease(t *testing.T) {
 	var compared []string
 	for command, results := range documents {
 		for i, result := range results {
-			name := documentOf(result)
+			name := ui.DocumentOf(result)
 			if command == "healthz" { // package monitor encodes it
 				name = command
 			}

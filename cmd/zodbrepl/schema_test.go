@@ -18,10 +18,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/render"
+	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/look"
+	"zodbrepl/internal/browse"
 	"zodbrepl/restore"
 	"zodbrepl/restore/export"
 	"zodbrepl/restore/handover"
@@ -46,30 +48,30 @@ var sources = func() string {
 // documents are the Go types of every result in JSON. A command with several types prints one of them on each line.
 var documents = map[string][]any{
 	"backup":   {backupDocument{}},
-	"check":    {checked{}},
+	"check":    {render.Checked{}},
 	"check-fs": {checkFSDocument{}},
 	"config":   {configDocument{}},
 	"diff":     {transactionLine{}, objectLine{}, summaryLine{}},
 	"drill":    {repository.Drill{}},
-	"du":       {look.Usage{}},
-	"dump":     {look.Dumped{}},
+	"du":       {browse.Usage{}},
+	"dump":     {browse.Dumped{}},
 	"export":   {export.Result{}},
 	"handover": {handover.Result{}},
 	"healthz":  {monitor.Report{}},
 	"index":    {filestorage.FileReport{}},
-	"init":     {initDocument{}},
-	"inspect":  {divergedLine{}, shownTransaction{}, endLine{}},
+	"init":     {setup.InitDocument{}},
+	"inspect":  {render.DivergedLine{}, render.ShownTransaction{}, render.EndLine{}},
 	"keygen":   {keygenDocument{}},
 	"list":     {repository.Listing{}},
 	"log":      {logDocument{}},
-	"ls":       {look.Listing{}},
+	"ls":       {browse.Listing{}},
 	"notify":   {notification{}},
 	"promote":  {standby.PromoteResult{}},
 	"prune":    {retention.Result{}},
 	"recover":  {restore.RecoverResult{}},
 	"rejoin":   {rejoin.Result{}},
 	"repair":   {repairDocument{}},
-	"show":     {look.Object{}},
+	"show":     {browse.Object{}},
 	"role":     {monitor.RoleReport{}},
 	"serve":    {monitor.Sites{}},
 	"ship":     {[]transport.TargetResult{}},
@@ -125,6 +127,8 @@ var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.Veri
 	"main.repairDocument", "repair.Result",
 	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
 	"verify.", "incremental.",
+	"browse.", "look.", "patchstate.", "patching.", "setup.I", "i", "setup.", "",
+	"render.C", "c", "render.D", "d", "render.E", "e", "render.S", "s", "render.", "",
 	"catalog.Moment", "restore.Moment",
 	"retention.Result", "incremental.PruneResult", "retention.", "incremental.")
 

@@ -8,17 +8,20 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/transport"
 )
 
-func serveCommand() *command {
-	return &command{
-		name:  "serve",
-		usage: "serve the status of all databases over HTTP (daemon)",
-		text: `Answers GET requests: / is the status page, /status is JSON, /metrics is for
+func serveCommand() *app.Command {
+	return &app.Command{
+		Name:  "serve",
+		Usage: "serve the status of all databases over HTTP (daemon)",
+		Text: `Answers GET requests: / is the status page, /status is JSON, /metrics is for
 Prometheus, /role is the role of a database. /healthz returns 200 if zodbrepl
 check would be OK or WARNING for all databases, else 503. /transactions
 searches the repository by user, path and time.
@@ -34,52 +37,52 @@ With --zeo, the command serves ZEO clients instead, read-only. They see the
 Data.fs in its state at the start, or the recovery point of --at, which is
 recovered with its blobs to a scratch directory. The directory is removed at
 the end.`,
-		example: "zodbrepl serve --http :8230\nzodbrepl serve --zeo :8101 -r /var/backups/zodb --at yesterday",
-		codes:   []int{3, 4, 5, 75},
-		usual:   "http zeo at repository",
-		use:     site.Observes,
-		is:      forAll | serves,
-		grace:   3, // it removes what it has recovered
-		settings: "data repository targets:target blobs serve-http:http refresh scratch" +
-			placeSettings + httpSettings + limitSettings + zeoSettings,
-		unused: []unused{
-			{forZEO + " at scratch blobs", "requires --zeo", without("zeo")},
-			{forHTTP + " http refresh from target max-age max-lag max-drill-age max-verify-age " +
+		Example: "zodbrepl serve --http :8230\nzodbrepl serve --zeo :8101 -r /var/backups/zodb --at yesterday",
+		Codes:   []int{3, 4, 5, 75},
+		Usual:   "http zeo at repository",
+		Use:     site.Observes,
+		Is:      app.ForAll | app.Serves,
+		Grace:   3, // it removes what it has recovered
+		Settings: "data repository targets:target blobs serve-http:http refresh scratch" +
+			app.PlaceSettings + app.HTTPSettings + app.LimitSettings + app.ZEOSettings,
+		Unused: []app.Unused{
+			{Options: app.ForZEO + " at scratch blobs", Why: "requires --zeo", When: app.Without("zeo")},
+			{Options: app.ForHTTP + " http refresh from target max-age max-lag max-drill-age max-verify-age " +
 				"max-audit-age max-copy-verify-age min-free min-free-for",
-				"cannot be used with --zeo, which serves only ZEO clients", with("zeo")},
-			{"data blobs", "cannot be used with --at, which recovers the Data.fs and its blobs", with("at")},
-			{"repository scratch",
-				"has no effect with --data, which is served as it is; to recover, replace --data with --at",
-				func(v *values) bool {
-					return with("zeo")(v) && with("data")(v) && !with("at")(v)
+				Why: "cannot be used with --zeo, which serves only ZEO clients", When: app.With("zeo")},
+			{Options: "data blobs", Why: "cannot be used with --at, which recovers the Data.fs and its blobs", When: app.With("at")},
+			{Options: "repository scratch",
+				Why: "has no effect with --data, which is served as it is; to recover, replace --data with --at",
+				When: func(v *app.Values) bool {
+					return app.With("zeo")(v) && app.With("data")(v) && !app.With("at")(v)
 				}},
 		},
-		listedWith: "at:zeo scratch:zeo",
-		options:    func() options { return &serveOptions{} },
-		run:        serveAll,
+		ListedWith: "at:zeo scratch:zeo",
+		Options:    func() app.Options { return &serveOptions{} },
+		Run:        serveAll,
 	}
 }
 
 type serveOptions struct {
 	nodeOptions
-	httpOptions
-	zeoOptions
+	app.HTTPOptions
+	app.ZEOOptions
 	at, scratch string
 	refresh     time.Duration
 }
 
-func (o *serveOptions) flags() []cli.Flag {
-	return o.withPlace(slices.Concat(o.nodeFlags(),
-		o.httpFlags("127.0.0.1:8230", "listen at `HOST:PORT`; without HOST on the loopback interface only"),
-		o.zeoFlags(), []cli.Flag{
-			atFlag(&o.at, "--zeo serves Data.fs"),
-			textFlag(&o.scratch, "scratch", "/var/tmp", "with --at: recover to a new directory in `DIR`"),
-			timeFlag(&o.refresh, "refresh", 30*time.Second, "read the status every `TIME`"),
+func (o *serveOptions) Flags() []cli.Flag {
+	return o.WithPlace(slices.Concat(o.nodeFlags(),
+		o.HTTPFlags("127.0.0.1:8230", "listen at `HOST:PORT`; without HOST on the loopback interface only"),
+		o.ZEOFlags(), []cli.Flag{
+			app.AtFlag(&o.at, "--zeo serves Data.fs"),
+			app.TextFlag(&o.scratch, "scratch", "/var/tmp", "with --at: recover to a new directory in `DIR`"),
+			app.TimeFlag(&o.refresh, "refresh", 30*time.Second, "read the status every `TIME`"),
 		})...)
 }
 
 func (o *serveOptions) validate() error {
-	if o.data == "" && o.repository == "" {
+	if o.Data == "" && o.Repository == "" {
 		return fault.New(fault.Usage, "serve: --data is required").
 			Remedy("%s", nameNodeStep)
 	}
@@ -89,7 +92,7 @@ func (o *serveOptions) validate() error {
 	if o.refresh <= 0 {
 		return fault.New(fault.Usage, "serve: --refresh %s must be greater than 0", o.refresh)
 	}
-	for _, where := range append(slices.Clone(o.targets), o.repository, o.from) {
+	for _, where := range append(slices.Clone(o.targets), o.Repository, o.From) {
 		if where == "" {
 			continue
 		}
@@ -103,29 +106,29 @@ func (o *serveOptions) validate() error {
 // served is a database of serve.
 type served struct {
 	*serveOptions
-	out *console
+	out *ui.Console
 }
 
 // serveAll runs one server for all databases.
-func serveAll(ctx context.Context, r *request) error {
+func serveAll(ctx context.Context, r *app.Request) error {
 	var databases []served
-	err := collect(ctx, r, func(o *serveOptions, out *console) error {
+	err := app.Collect(ctx, r, func(o *serveOptions, out *ui.Console) error {
 		databases = append(databases, served{o, out})
 		return o.validate()
 	})
 	if err != nil {
 		return err
 	}
-	if r.isForSeveral() { // no job has checked the command line
-		v, err := r.newValues()
-		if err = cmp.Or(err, r.checkUsed(v), mustAgree(databases)); err != nil {
+	if r.IsForSeveral() { // no job has checked the command line
+		v, err := r.NewValues()
+		if err = cmp.Or(err, r.CheckUsed(v), mustAgree(databases)); err != nil {
 			return err
 		}
 	}
-	first, out := databases[0], r.console()
-	out.outputOptions = first.outputOptions
-	if first.zeo != "" {
-		return runServeZEO(ctx, &first.zeoOptions, databases, out)
+	first, out := databases[0], r.Console()
+	out.OutputOptions = first.OutputOptions
+	if first.ZEO != "" {
+		return runServeZEO(ctx, &first.ZEOOptions, databases, out)
 	}
 	return runServe(ctx, databases, out)
 }
@@ -133,23 +136,23 @@ func serveAll(ctx context.Context, r *request) error {
 // mustAgree returns an error unless the databases have the same options for the server itself.
 func mustAgree(databases []served) error {
 	a := databases[0]
-	http, zeo := a.zeo == "", a.zeo != ""
+	http, zeo := a.ZEO == "", a.ZEO != ""
 	for _, b := range databases[1:] {
 		for _, s := range []struct {
 			setting, option string
 			differ          bool
 		}{
-			{"serve-http", "http", http && a.http != b.http},
-			{"http-names", "http-name", http && !slices.Equal(a.httpNames, b.httpNames)},
-			{"http-users", "http-users", http && a.httpUsers != b.httpUsers},
-			{"tls-cert", "tls-cert", http && a.tlsCert != b.tlsCert},
-			{"tls-key", "tls-key", http && a.tlsKey != b.tlsKey},
+			{"serve-http", "http", http && a.HTTP != b.HTTP},
+			{"http-names", "http-name", http && !slices.Equal(a.HTTPNames, b.HTTPNames)},
+			{"http-users", "http-users", http && a.HTTPUsers != b.HTTPUsers},
+			{"tls-cert", "tls-cert", http && a.TlsCert != b.TlsCert},
+			{"tls-key", "tls-key", http && a.TlsKey != b.TlsKey},
 			{"refresh", "refresh", http && a.refresh != b.refresh},
-			{"log-format", "log-format", http && a.logFormat != b.logFormat},
-			{"log-level", "log-level", http && a.logLevel != b.logLevel},
-			{"zeo-cert", "zeo-cert", zeo && a.zeoCert != b.zeoCert},
-			{"zeo-key", "zeo-key", zeo && a.zeoKey != b.zeoKey},
-			{"zeo-clients", "zeo-clients", zeo && a.zeoClients != b.zeoClients},
+			{"log-format", "log-format", http && a.LogFormat != b.LogFormat},
+			{"log-level", "log-level", http && a.LogLevel != b.LogLevel},
+			{"zeo-cert", "zeo-cert", zeo && a.ZEOCert != b.ZEOCert},
+			{"zeo-key", "zeo-key", zeo && a.ZEOKey != b.ZEOKey},
+			{"zeo-clients", "zeo-clients", zeo && a.ZEOClients != b.ZEOClients},
 		} {
 			if s.differ {
 				return fault.New(fault.Usage, "serve: the databases differ in %s, but share one server", s.setting).
@@ -162,19 +165,19 @@ func mustAgree(databases []served) error {
 }
 
 // runServe answers over HTTP until a signal comes.
-func runServe(ctx context.Context, databases []served, out *console) error {
+func runServe(ctx context.Context, databases []served, out *ui.Console) error {
 	var nodes []observed
 	var probes timeout.Probes
 	for _, d := range databases {
-		nodes = append(nodes, observed{&d.nodeOptions, &probes, d.out.logger()})
+		nodes = append(nodes, observed{&d.nodeOptions, &probes, d.out.Logger()})
 	}
-	o, log := databases[0], out.serviceLogger()
-	stop, err := newBoard(ctx, nodes, o.refresh).serve(ctx, o.command, o.httpOptions, log)
+	o, log := databases[0], out.ServiceLogger()
+	stop, err := newBoard(ctx, nodes, o.refresh).serve(ctx, o.Command, o.HTTPOptions, log)
 	if err != nil {
 		return asService(ctx, err)
 	}
 	defer stop()
-	notifyReady(log)
+	daemon.NotifyReady(log)
 	<-ctx.Done()
 	return nil
 }

@@ -5,8 +5,9 @@ import (
 	"log/slog"
 	"time"
 
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/text/strictjson"
 	"zodbrepl/restore/monitor"
 )
 
@@ -26,7 +27,7 @@ func (t turn) take() (release func()) {
 	select {
 	case t <- struct{}{}:
 		return func() { <-t }
-	case <-time.After(shortPatience):
+	case <-time.After(app.ShortPatience):
 		return func() {}
 	}
 }
@@ -36,22 +37,22 @@ func newBoard(ctx context.Context, nodes []observed, refresh time.Duration) boar
 		Searches: map[string]monitor.OpenRepository{}}, nodes, refresh, map[string]turn{}}
 	for _, n := range nodes {
 		t := make(turn, 1)
-		b.turns[n.label()], b.Pasts[n.label()] = t, pastReader(ctx, &n.common, n.probes, n.log, t)
-		b.Searches[n.label()] = searchedRepository(&n.common, n.probes, n.log)
-		b.Set(strictjson.WithLists(monitor.Site{Storage: n.label()}).(monitor.Site))
+		b.turns[n.Label()], b.Pasts[n.Label()] = t, pastReader(ctx, &n.Common, n.probes, n.log, t)
+		b.Searches[n.Label()] = searchedRepository(&n.Common, n.probes, n.log)
+		b.Set(strictjson.WithLists(monitor.Site{Storage: n.Label()}).(monitor.Site))
 	}
 	return b
 }
 
 // serve answers until stop is called, and reads the nodes until ctx ends.
-func (b board) serve(ctx context.Context, command string, o httpOptions, log *slog.Logger) (stop func(), err error) {
-	if stop, err = o.serveHTTP(ctx, command, b.Handler(), log); err != nil {
+func (b board) serve(ctx context.Context, command string, o app.HTTPOptions, log *slog.Logger) (stop func(), err error) {
+	if stop, err = o.ServeHTTP(ctx, command, b.Handler(), log); err != nil {
 		return nil, err
 	}
 	for _, n := range b.nodes {
 		go func() { // for each: one that hangs keeps no other from being read
 			for again := true; again; again = clock.Sleep(ctx, b.refresh) == nil {
-				release := b.turns[n.label()].take()
+				release := b.turns[n.Label()].take()
 				b.Set(readSite(ctx, n))
 				release()
 			}
@@ -66,6 +67,6 @@ func readSite(ctx context.Context, n observed) monitor.Site {
 	if err != nil {
 		r.Verdict = monitor.UnreadableVerdict(err)
 	}
-	site := monitor.Site{Storage: r.label, Read: begun, Verdict: r.Verdict, Status: r.status}
+	site := monitor.Site{Storage: r.Label, Read: begun, Verdict: r.Verdict, Status: r.Status}
 	return strictjson.WithLists(site).(monitor.Site)
 }

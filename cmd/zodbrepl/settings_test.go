@@ -15,50 +15,53 @@ import (
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
 
-	"zodbrepl/internal/config"
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 )
 
-func (s setting) option(command string) string { return findCommand(command).optionOf(s.name) }
+func optionOfSetting(s app.Setting, command string) string {
+	return app.FindCommand(command).OptionOf(s.Name)
+}
 
-// commands returns those that have the setting.
-func (s setting) commands() (names []string) {
-	for _, c := range allCommands {
-		if c.optionOf(s.name) != "" {
-			names = append(names, c.name)
+// commandsOfSetting returns those that have the setting.
+func commandsOfSetting(s app.Setting) (names []string) {
+	for _, c := range app.AllCommands {
+		if c.OptionOf(s.Name) != "" {
+			names = append(names, c.Name)
 		}
 	}
 	return names
 }
 
-func (s setting) flag() cli.Flag {
-	c, option := s.firstCommand()
-	return findFlag(flagsOf(c), option)
+func flagOfSetting(s app.Setting) cli.Flag {
+	c, option := s.FirstCommand()
+	return app.FindFlag(flagsOf(c), option)
 }
 
 func TestACommandDeclaresOnlySettingsThatExist(t *testing.T) {
-	for _, c := range allCommands {
+	for _, c := range app.AllCommands {
 		// Without the setting key, it would ship plain text.
-		require.Equal(t, c.isConfigurable() && findFlag(flagsOf(c), "key") != nil, c.optionOf("key") != "", c.name)
-		for name := range c.optionBySetting {
-			require.Contains(t, settingNames(), name, c.name)
+		require.Equal(t, c.IsConfigurable() && app.FindFlag(flagsOf(c), "key") != nil, c.OptionOf("key") != "", c.Name)
+		for name := range c.OptionBySetting {
+			require.Contains(t, app.SettingNames(), name, c.Name)
 		}
 	}
 }
 
 // The configuration is checked against the first command of each setting alone.
 func TestEverySettingIsAnOptionOfOneType(t *testing.T) {
-	for _, s := range settings {
+	for _, s := range app.Settings {
 		types := map[string]bool{}
-		for _, name := range s.commands() {
-			f := findFlag(flagsOf(findCommand(name)), s.option(name))
-			require.NotNil(t, f, "%s has no --%s", name, s.option(name))
-			if n, ok := f.(needed); ok {
+		for _, name := range commandsOfSetting(s) {
+			f := app.FindFlag(flagsOf(app.FindCommand(name)), optionOfSetting(s, name))
+			require.NotNil(t, f, "%s has no --%s", name, optionOfSetting(s, name))
+			if n, ok := f.(app.Needed); ok {
 				f = n.StringFlag
 			}
-			types[fmt.Sprintf("%T %t", f, isTimeFlag(f))] = true
+			types[fmt.Sprintf("%T %t", f, app.IsTimeFlag(f))] = true
 		}
-		require.Len(t, types, 1, s.name)
+		require.Len(t, types, 1, s.Name)
 	}
 }
 
@@ -71,14 +74,14 @@ func fullExample() string {
 func TestTheExampleHasEverySetting(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "z.yaml")
 	require.NoError(t, os.WriteFile(path, []byte(exampleConfig), 0o644))
-	_, err := readConfig(path)
+	_, err := app.ReadConfig(path)
 	require.NoError(t, err)
 
 	require.NoError(t, os.WriteFile(path, []byte(fullExample()), 0o644))
-	file, err := readConfig(path)
+	file, err := app.ReadConfig(path)
 	require.NoError(t, err, fullExample())
-	for _, s := range settings {
-		require.Contains(t, file.Storages[0].Settings, s.name)
+	for _, s := range app.Settings {
+		require.Contains(t, file.Storages[0].Settings, s.Name)
 	}
 }
 
@@ -93,7 +96,7 @@ func TestAWrongValueSaysWhatIsPossible(t *testing.T) {
 		"colour: red":       "there is no setting colour",
 	} {
 		require.NoError(t, os.WriteFile(path, []byte("storages:\n  main: {"+line+"}\n"), 0o644))
-		_, err := readConfig(path)
+		_, err := app.ReadConfig(path)
 		require.ErrorContains(t, err, want)
 		require.NotEmpty(t, fault.Next(err), line)
 	}
@@ -133,11 +136,11 @@ func TestTheCheckOfTheConfigurationWarnsOfWhatIsHardlyMeant(t *testing.T) {
 			content = "storages:\n  " + strings.ReplaceAll(databases, "; ", "\n  ")
 		}
 		require.NoError(t, os.WriteFile(path, []byte(strings.ReplaceAll(content, "DIR", dir)), 0o644))
-		file, err := readConfig(path)
+		file, err := app.ReadConfig(path)
 		require.NoError(t, err)
 		warnings := ""
-		for _, o := range oddities(t.Context(), file) {
-			warnings += o.text + "\n"
+		for _, o := range app.Oddities(t.Context(), file) {
+			warnings += o.Text + "\n"
 		}
 		if want == "" {
 			require.Empty(t, warnings, content)
@@ -154,7 +157,7 @@ func FuzzConfiguration(f *testing.F) {
 	f.Add([]byte("a: &a [*a]\n"))
 	f.Add([]byte("? [a]\n: b\n"))
 	f.Add([]byte("storages: {a: {targets: ['sftp://x:y@z/?keep-last=1'], full: {at: 25:00-}, keep: {within: 1y}}}"))
-	names := settingNames()
+	names := app.SettingNames()
 	placed := regexp.MustCompile(`^z\.yaml:[1-9]\d*:[1-9]\d*: `)
 	f.Fuzz(func(t *testing.T, content []byte) {
 		file, err := config.Parse("z.yaml", content, names)
@@ -164,7 +167,7 @@ func FuzzConfiguration(f *testing.F) {
 					require.NotEmpty(t, v.Values)
 				}
 			}
-			err = cmp.Or(expandFile(file), checkValues(file))
+			err = cmp.Or(app.ExpandFile(file), app.CheckValues(file))
 		}
 		if err == nil {
 			return
@@ -185,33 +188,33 @@ func TestAServicePrunesByTheConfigurationAsItIsNow(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o644))
 	}
 	keep("3")
-	r, err := newRequest(t.Context(), []string{"zodbrepl", "backup", "--live", "--config", path}, io.Discard,
+	r, err := app.NewRequest(t.Context(), []string{"zodbrepl", "backup", "--live", "--config", path}, io.Discard,
 		io.Discard)
 	require.NoError(t, err)
 	for last, text := range map[int]string{30: "30", 300: "300"} {
 		keep(text)
-		next, err := nextPrune(r.options.shared())
+		next, err := nextPrune(r.Options.Shared())
 		require.NoError(t, err)
 		require.Equal(t, last, next.Keep.Last)
 	}
 	keep("none")
-	_, err = nextPrune(r.options.shared())
+	_, err = nextPrune(r.Options.Shared())
 	require.ErrorIs(t, err, fault.Usage, "a file that cannot be read is no permission to prune as before")
 }
 
 func TestAProcessHasOneNodeName(t *testing.T) {
 	t.Setenv("ZODBREPL_NODE_NAME", "")
 	path := filepath.Join(t.TempDir(), "z.yaml")
-	request := func(content string, args ...string) (*request, error) {
+	request := func(content string, args ...string) (*app.Request, error) {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o644))
-		return newRequest(t.Context(), append([]string{"zodbrepl", "verify", "--config", path}, args...), io.Discard,
+		return app.NewRequest(t.Context(), append([]string{"zodbrepl", "verify", "--config", path}, args...), io.Discard,
 			io.Discard)
 	}
 	const two = "storages: {a: {repository: /a}, b: {repository: /b}}\n"
 	r, err := request(two + "node-name: zeo-0")
 	require.NoError(t, err)
-	for _, o := range []options{r.options, r.jobs[0].options, r.jobs[1].options} {
-		require.Equal(t, "zeo-0", o.shared().nodeName)
+	for _, o := range []app.Options{r.Options, r.Jobs[0].Options, r.Jobs[1].Options} {
+		require.Equal(t, "zeo-0", o.Shared().NodeName)
 	}
 	_, err = request("storages: {a: {repository: /a, node-name: zeo-0}}")
 	require.ErrorContains(t, err, "one name for all databases")

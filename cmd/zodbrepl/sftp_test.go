@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/restore/restoretest"
 )
 

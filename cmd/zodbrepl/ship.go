@@ -11,25 +11,28 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/straykey"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/transport"
 )
 
-func shipCommand() *command {
-	return &command{
-		name:  "ship",
-		usage: "send the increments of a repository to targets",
-		text: `Sends each entry of the log that a target does not have, the oldest first.
+func shipCommand() *app.Command {
+	return &app.Command{
+		Name:  "ship",
+		Usage: "send the increments of a repository to targets",
+		Text: `Sends each entry of the log that a target does not have, the oldest first.
 The data of an increment is sent before its entry, so that a target never
 shows an incomplete increment. A partly sent file is resumed. All targets are
 served at the same time: a slow or dead target does not delay the others. The
@@ -55,98 +58,98 @@ for a while; the next run resumes.
 
 An s3:// target takes its credentials as the AWS CLI does: from the
 environment, ~/.aws or a role. With --key, every target is encrypted.`,
-		example: "zodbrepl ship -r /var/backups/zodb \\\n" +
+		Example: "zodbrepl ship -r /var/backups/zodb \\\n" +
 			"   --target sftp://zodbship@bms2/increments --target /mnt/vault/zodb",
-		codes:     []int{3, 4, 5, 6, 75},
-		usual:     "repository target all limit-rate storage",
-		use:       site.Ships,
-		is:        needsTarget | forEach | hooked | notifies | pings | overlaps,
-		unchanged: "the repository and every increment already on a target are unchanged",
-		settings:  "repository targets:target patches prune-targets" + placeSettings,
-		unused: []unused{{"all anew prune-targets", "cannot be used with --begin, which sends no backup",
-			func(v *values) bool { return v.isOn("begin") }}},
-		options: func() options { return &shipOptions{} },
-		run:     eachWithResult(runShip),
+		Codes:     []int{3, 4, 5, 6, 75},
+		Usual:     "repository target all limit-rate storage",
+		Use:       site.Ships,
+		Is:        app.NeedsTarget | app.ForEach | app.Hooked | app.Notifies | app.Pings | app.Overlaps,
+		Unchanged: "the repository and every increment already on a target are unchanged",
+		Settings:  "repository targets:target patches prune-targets" + app.PlaceSettings,
+		Unused: []app.Unused{{Options: "all anew prune-targets", Why: "cannot be used with --begin, which sends no backup",
+			When: func(v *app.Values) bool { return v.IsOn("begin") }}},
+		Options: func() app.Options { return &shipOptions{} },
+		Run:     app.EachWithResult(runShip),
 	}
 }
 
 type shipOptions struct {
-	common
+	app.Common
 	targets                 []string
 	all, anew, pruneTargets bool
 	begin, patches          bool
 }
 
-func (o *shipOptions) flags() []cli.Flag {
-	return o.withPlace(
-		o.dirFlag(),
-		listFlag(&o.targets, "target",
+func (o *shipOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		o.DirFlag(),
+		app.ListFlag(&o.targets, "target",
 			"send to `TARGET`: a directory (a path or file:///path) or "+transport.RemoteForms()),
-		boolFlag(&o.all, "all", "send the whole history to a new target; by default it gets the newest chain"),
-		boolFlag(&o.anew, "anew",
+		app.BoolFlag(&o.all, "all", "send the whole history to a new target; by default it gets the newest chain"),
+		app.BoolFlag(&o.anew, "anew",
 			"if a target holds another history, start it again: its contents are moved to quarantine; "+
 				"fill an emptied target without a warning from check"),
-		boolFlag(&o.begin, "begin", "send no backup, but mark an unused prefix of a bucket as an empty target: once, "+
+		app.BoolFlag(&o.begin, "begin", "send no backup, but mark an unused prefix of a bucket as an empty target: once, "+
 			"before the first recover --if-missing of a new site"),
 		patchesFlag(&o.patches), pruneTargetsFlag(&o.pruneTargets),
-		o.jsonFlag(), o.verboseFlag(),
+		o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
 func patchesFlag(on *bool) cli.Flag {
-	return boolFlag(on, "patches", "send a pack as a patch to each target whose URL has no patches=no; repozo cannot "+
+	return app.BoolFlag(on, "patches", "send a pack as a patch to each target whose URL has no patches=no; repozo cannot "+
 		"read such a target")
 }
 
 // With --begin nothing is shipped, so no ping may report that.
-func (o *shipOptions) mode() mode { return mode{plan: o.begin, uncounted: o.begin} }
+func (o *shipOptions) Mode() app.Mode { return app.Mode{Plan: o.begin, Uncounted: o.begin} }
 
-func runShip(ctx context.Context, o *shipOptions, out *console) (any, error) {
+func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) {
 	if len(o.targets) == 0 {
 		return nil, fault.New(fault.Usage, "ship: --target is required")
 	}
-	if err := checkTargets(o.db.Targets); err != nil {
+	if err := app.CheckTargets(o.DB.Targets); err != nil {
 		return nil, err
 	}
-	repo, err := localRepository(o.db.Repository)
+	repo, err := app.LocalRepository(o.DB.Repository)
 	if err != nil {
 		return nil, err
 	}
-	to, err := o.connect(out.logger())
+	to, err := o.Connect(out.Logger())
 	if err != nil {
 		return nil, err
 	}
 	if o.begin {
-		return beginTargets(ctx, o.db.Targets, to, out)
+		return beginTargets(ctx, o.DB.Targets, to, out)
 	}
 	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
-		Findings: true, Patches: o.patches, BeforePlain: o.warnOfPlainText(o.db.Targets...),
-		Configured: slices.ContainsFunc(o.db.Targets, site.Settings{Targets: o.db.Configured.Targets}.Has)}
+		Findings: true, Patches: o.patches, BeforePlain: o.WarnOfPlainText(o.DB.Targets...),
+		Configured: slices.ContainsFunc(o.DB.Targets, site.Settings{Targets: o.DB.Configured.Targets}.Has)}
 	results, err := ship(ctx, out, shipment)
 	if results == nil {
 		return nil, err
 	}
-	a := &auditor{db: o.db, repo: repo, targets: o.db.Targets, blobs: hints.LastBlobLook(ctx, repo).Directory,
-		to: to, retries: true}
-	a.backedUp(nil)
-	a.shipped(results, err)
-	defer a.turn(ctx)
-	if mayBeDamage(err) && a.turn(ctx) {
+	a := &auditor.Runner{DB: o.DB, Repo: repo, Targets: o.DB.Targets, Blobs: hints.LastBlobLook(ctx, repo).Directory,
+		To: to, Retries: true}
+	a.BackedUp(nil)
+	a.Shipped(results, err)
+	defer a.Turn(ctx)
+	if auditor.MayBeDamage(err) && a.Turn(ctx) {
 		if results, err = ship(ctx, out, shipment); results == nil {
 			return nil, err
 		}
-		a.shipped(results, err)
+		a.Shipped(results, err)
 	}
-	err = cmp.Or(err, out.quietly(results, func(w io.Writer) { printShip(w, results) }))
+	err = cmp.Or(err, out.Quietly(results, func(w io.Writer) { printShip(w, results) }))
 	if o.pruneTargets {
-		dailyPrune{&o.common, out, repo, a}.ofTargets(ctx, results)
+		dailyPrune{&o.Common, out, repo, a}.ofTargets(ctx, results)
 	}
 	return results, err
 }
 
 // beginTargets writes a probe to each target. The first write creates the marker by which a reader tells an empty
 // prefix from a mistyped one.
-func beginTargets(ctx context.Context, targets []site.Address, to transport.Options, out *console) (any, error) {
+func beginTargets(ctx context.Context, targets []site.Address, to transport.Options, out *ui.Console) (any, error) {
 	var results []transport.TargetResult
 	to.MayBegin = true
 	for _, where := range targets {
@@ -159,52 +162,40 @@ func beginTargets(ctx context.Context, targets []site.Address, to transport.Opti
 			err = durable.MustBeMounted(where.Dir)
 		}
 		if err == nil {
-			err = straykey.RefuseNew(ctx, place, where.String())
+			err = keyinput.RefuseStray(ctx, place, where.String())
 		}
 		if err == nil {
 			_, _, err = backend.Probe(ctx, place)
 		}
 		if err != nil {
-			return nil, keeping(err, "no backup was sent")
+			return nil, app.Keeping(err, "no backup was sent")
 		}
 		results = append(results, transport.TargetResult{Target: where.String()})
 	}
-	return results, out.report(results, func(w io.Writer) {
+	return results, out.Report(results, func(w io.Writer) {
 		for _, r := range results {
 			plain.Fprintf(w, "%s: ready for backups\n", r.Target)
 		}
 	})
 }
 
-func checkTargets(targets []site.Address) error {
-	for i, t := range targets {
-		if err := transport.CheckTarget(t.String()); err != nil {
-			return err
-		}
-		if slices.ContainsFunc(targets[:i], t.Is) {
-			return fault.New(fault.Usage, "target %s is given twice", t).Keeping("nothing was done")
-		}
-	}
-	return nil
-}
-
-func ship(ctx context.Context, out *console, so transport.ShipOptions) ([]transport.TargetResult, error) {
-	bars := out.newBars()
-	so.Log, so.Statuses = out.logTo(bars.logWriter(out), slog.LevelWarn), out.isShown()
+func ship(ctx context.Context, out *ui.Console, so transport.ShipOptions) ([]transport.TargetResult, error) {
+	bars := out.NewBars()
+	so.Log, so.Statuses = out.LogTo(bars.LogWriter(out), slog.LevelWarn), out.IsShown()
 	if bars != nil {
-		each := make(map[string]*bar)
+		each := make(map[string]*ui.Bar)
 		for _, t := range so.Targets {
 			if each[t] == nil {
-				each[t] = bars.add(t)
+				each[t] = bars.Begin(t)
 			}
 		}
 		so.Progress = func(p transport.ShipProgress) {
-			each[p.Target].set(p.RunDone, p.RunTotal, func() string {
+			each[p.Target].Set(p.RunDone, p.RunTotal, func() string {
 				return fmt.Sprintf("%s %s of %s, files left: %d", p.File, units.Bytes(p.Done), units.Bytes(p.Total),
 					p.Files)
 			})
 		}
-		defer bars.end(slices.Collect(maps.Values(each))...)
+		defer bars.End(slices.Collect(maps.Values(each))...)
 	}
 	return transport.Ship(ctx, so)
 }
@@ -222,7 +213,7 @@ func printShip(w io.Writer, results []transport.TargetResult) {
 		}
 		for _, a := range r.Standbys {
 			plain.Fprintf(w, "  %s on %s: %s, has applied %s (%s)%s\n", a.Role, a.Host, a.Condition, a.LastTID,
-				timeText(a.LastTID.Time()), lagText(r.Lags, a))
+				ui.TimeText(a.LastTID.Time()), lagText(r.Lags, a))
 		}
 	}
 }
@@ -232,7 +223,7 @@ func lagText(lags []transport.Lag, a repository.StandbyStatus) string {
 	for _, l := range lags {
 		if l.Host == a.Host && l.Data == a.Data {
 			return fmt.Sprintf("; %s behind, the oldest made at %s", fault.Count(l.Increments, "increment"),
-				timeText(l.Since))
+				ui.TimeText(l.Since))
 		}
 	}
 	return ""

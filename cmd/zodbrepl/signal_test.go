@@ -20,7 +20,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // patience bounds every wait for another process: far beyond what a busy machine takes.

@@ -15,7 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // stoppable is a directory with a master, its repository and a standby, in which commands are stopped while they wait.
@@ -66,9 +67,9 @@ func (s stoppable) stopAtFIFO(t *testing.T, fifo, line string) int {
 func TestSIGTERMEndsEachCommandThatWaitsForItsConfiguration(t *testing.T) {
 	t.Parallel()
 	s, lines := newStoppable(t), map[string]int{"config --config config show": 1}
-	for _, c := range allCommands {
-		if c.isConfigurable() {
-			lines[c.name+" --config "+c.name] = map[string]int{"check": 2, "watch": -1, "serve": -1}[c.name] + 1
+	for _, c := range app.AllCommands {
+		if c.IsConfigurable() {
+			lines[c.Name+" --config "+c.Name] = map[string]int{"check": 2, "watch": -1, "serve": -1}[c.Name] + 1
 		}
 	}
 	for line, code := range lines {
@@ -122,7 +123,7 @@ func TestSIGTERMEndsEachCommandThatWaitsForAHook(t *testing.T) {
 		"rejoin -f standby.fs --from repo --before", "recover -r repo -o new.fs --before",
 		"watch -f new.fs --from repo --before-replay", "backup -f Data.fs -r repo --after",
 		"backup -f Data.fs -r missing --on-failure", "verify -r missing --notify", "promote -f standby.fs --exec"}
-	for _, command := range namesWith(hooked) {
+	for _, command := range app.NamesWith(app.Hooked) {
 		require.True(t, slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, command) }))
 	}
 	for _, line := range lines {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/sitetest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sitetest"
+	"zodbrepl/internal/testing/testkit"
 )
 
 var (

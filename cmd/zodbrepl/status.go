@@ -10,17 +10,20 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/clock"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/timeout"
 )
 
-func statusCommand() *command {
-	return &command{
-		name:  "status",
-		usage: "show role, position and condition of a node",
-		text: `Shows the problems that zodbrepl check finds, each with its next step. Then
+func statusCommand() *app.Command {
+	return &app.Command{
+		Name:  "status",
+		Usage: "show role, position and condition of a node",
+		Text: `Shows the problems that zodbrepl check finds, each with its next step. Then
 it shows the role, the last transaction, the condition, and the entries of
 the repository that are not applied yet. For several databases it shows one
 line each, and two for each copy; --storage shows the details of one. It
@@ -34,14 +37,14 @@ With --from it also reports whether another host is the master: give the
 repository that the other host backs up into.
 
 A terminal gets colours, unless the environment variable NO_COLOR is set.`,
-		example:    "zodbrepl status --data /srv/zeo/Data.fs --from /srv/increments",
-		usual:      "data repository from watch json storage",
-		use:        site.Observes,
-		is:         forEach,
-		selectedBy: "data repository target",
-		settings:   "data repository targets:target blobs" + placeSettings + limitSettings,
-		options:    func() options { return &statusOptions{} },
-		run:        statusAll,
+		Example:    "zodbrepl status --data /srv/zeo/Data.fs --from /srv/increments",
+		Usual:      "data repository from watch json storage",
+		Use:        site.Observes,
+		Is:         app.ForEach,
+		SelectedBy: "data repository target",
+		Settings:   "data repository targets:target blobs" + app.PlaceSettings + app.LimitSettings,
+		Options:    func() app.Options { return &statusOptions{} },
+		Run:        statusAll,
 	}
 }
 
@@ -51,13 +54,13 @@ type statusOptions struct {
 	interval time.Duration
 }
 
-func (o *statusOptions) flags() []cli.Flag {
-	return o.withPlace(append(o.nodeFlags(),
-		boolFlag(&o.offline, "offline",
+func (o *statusOptions) Flags() []cli.Flag {
+	return o.WithPlace(append(o.nodeFlags(),
+		app.BoolFlag(&o.offline, "offline",
 			"read only the files of this host, so that an unreachable repository causes no delay"),
-		boolFlag(&o.watch, "watch", "refresh the status until Ctrl-C"),
-		timeFlag(&o.interval, "interval", 2*time.Second, "with --watch: refresh every `TIME`"),
-		o.jsonFlag())...)
+		app.BoolFlag(&o.watch, "watch", "refresh the status until Ctrl-C"),
+		app.TimeFlag(&o.interval, "interval", 2*time.Second, "with --watch: refresh every `TIME`"),
+		o.JSONFlag())...)
 }
 
 func (o *statusOptions) validate() error {
@@ -65,8 +68,8 @@ func (o *statusOptions) validate() error {
 		return err
 	}
 	switch {
-	case o.offline && o.from != "":
-		return fault.New(fault.Usage, "status: --offline reads no repository, --from reads %s", o.from).
+	case o.offline && o.From != "":
+		return fault.New(fault.Usage, "status: --offline reads no repository, --from reads %s", o.From).
 			Remedy("give one of the two")
 	case o.interval <= 0:
 		return fault.New(fault.Usage, "status: --interval %s must be greater than 0", o.interval)
@@ -75,48 +78,48 @@ func (o *statusOptions) validate() error {
 }
 
 // statusAll prints one table for all databases, or in JSON a result for each.
-func statusAll(ctx context.Context, r *request) error {
-	shared := r.options.(*statusOptions)
-	if shared.json {
-		return each(runStatusJSON)(ctx, r)
+func statusAll(ctx context.Context, r *app.Request) error {
+	shared := r.Options.(*statusOptions)
+	if shared.JSON {
+		return app.Each(runStatusJSON)(ctx, r)
 	}
 	var databases []observed
 	var probes timeout.Probes
-	err := collect(ctx, r, func(o *statusOptions, out *console) error {
-		databases = append(databases, observed{&o.nodeOptions, &probes, out.logger()})
+	err := app.Collect(ctx, r, func(o *statusOptions, out *ui.Console) error {
+		databases = append(databases, observed{&o.nodeOptions, &probes, out.Logger()})
 		return o.validate()
 	})
 	if err != nil {
 		return err
 	}
-	return runStatus(ctx, shared, databases, r.stdout)
+	return runStatus(ctx, shared, databases, r.Stdout)
 }
 
-func runStatusJSON(ctx context.Context, o *statusOptions, out *console) error {
+func runStatusJSON(ctx context.Context, o *statusOptions, out *ui.Console) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
-	r, err := observed{nodeOptions: &o.nodeOptions, log: out.logger()}.read(ctx)
-	if err := cmp.Or(err, r.err); err != nil {
+	r, err := observed{nodeOptions: &o.nodeOptions, log: out.Logger()}.read(ctx)
+	if err := cmp.Or(err, r.Err); err != nil {
 		return err
 	}
-	return out.report(*r.status, nil)
+	return out.Report(*r.Status, nil)
 }
 
 // runStatus prints the status of the databases once, or with --watch until a signal comes.
 func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdout io.Writer) error {
-	t := screenOf(stdout)
+	t := ui.ScreenOf(stdout)
 	if !o.watch {
 		rows, err := statusOf(ctx, databases)
 		if err != nil && len(databases) == 1 {
 			return err
 		}
-		if _, failed := io.WriteString(stdout, t.text(rows)); err == nil || failed != nil {
+		if _, failed := io.WriteString(stdout, t.Text(rows)); err == nil || failed != nil {
 			return failed
 		}
-		return &shownError{err}
+		return app.AsShown(err)
 	}
-	defer t.occupy()()
+	defer t.Occupy()()
 	for {
 		rows, err := statusOf(ctx, databases)
 		if ctx.Err() != nil {
@@ -125,8 +128,8 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 		if rows == nil {
 			return err
 		}
-		head := row{label: time.Now().Format("15:04:05"), text: fmt.Sprintf("every %s; Ctrl-C exits", o.interval)}
-		if t.replace(append([]row{head}, rows...)); clock.Sleep(ctx, o.interval) != nil {
+		head := ui.Row{Label: time.Now().Format("15:04:05"), Text: fmt.Sprintf("every %s; Ctrl-C exits", o.interval)}
+		if t.Replace(append([]ui.Row{head}, rows...)); clock.Sleep(ctx, o.interval) != nil {
 			return nil
 		}
 	}
@@ -134,12 +137,12 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 
 // statusOf reads the databases at the same time, so that one that hangs delays no other. The error is the first one of
 // a database that cannot be read; without rows it is one of the options.
-func statusOf(ctx context.Context, databases []observed) ([]row, error) {
+func statusOf(ctx context.Context, databases []observed) ([]ui.Row, error) {
 	now, err := clock.Now()
 	if err != nil {
 		return nil, err
 	}
-	all, errs := make([]checked, len(databases)), make([]error, len(databases))
+	all, errs := make([]render.Checked, len(databases)), make([]error, len(databases))
 	var reads sync.WaitGroup
 	for i, d := range databases {
 		reads.Go(func() { all[i], errs[i] = d.read(ctx) })
@@ -150,19 +153,19 @@ func statusOf(ctx context.Context, databases []observed) ([]row, error) {
 	}
 	var unread error
 	for _, r := range all {
-		unread = cmp.Or(unread, r.err)
+		unread = cmp.Or(unread, r.Err)
 	}
-	var rows []row
+	var rows []ui.Row
 	if !databases[0].offline {
-		rows = findingRows(all)
+		rows = render.FindingRows(all)
 	}
 	for _, r := range all {
 		switch {
-		case r.status == nil:
+		case r.Status == nil:
 		case len(all) == 1:
-			rows = append(rows, nodeRows(*r.status, !databases[0].offline, now)...)
+			rows = append(rows, render.NodeRows(*r.Status, !databases[0].offline, now)...)
 		default:
-			rows = append(rows, lineRows(r.label, *r.status, now)...)
+			rows = append(rows, render.LineRows(r.Label, *r.Status, now)...)
 		}
 	}
 	return rows, unread

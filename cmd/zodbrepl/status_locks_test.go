@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 )
 
 func TestCheckReadsTheLocksFromTheBucket(t *testing.T) {

@@ -12,7 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // databases makes databases with a configuration, and returns the path of that.
@@ -69,12 +70,12 @@ func allocations(t *testing.T, args ...string) float64 {
 // A backup from cron that finds nothing new is hardly more than the start of the program.
 func TestOnlyTheCommandThatRunsIsBuilt(t *testing.T) {
 	all := testing.AllocsPerRun(1, func() {
-		for _, c := range allCommands {
-			c.flagsOf(c.options())
+		for _, c := range app.AllCommands {
+			c.FlagsOf(c.Options())
 		}
 	})
 	one := testing.AllocsPerRun(1, func() {
-		_, err := newRequest(t.Context(), []string{"zodbrepl", "list", "-r", "x"}, io.Discard, io.Discard)
+		_, err := app.NewRequest(t.Context(), []string{"zodbrepl", "list", "-r", "x"}, io.Discard, io.Discard)
 		require.NoError(t, err)
 	})
 	require.Less(t, one, all)

@@ -5,17 +5,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/internal/fault"
 )
 
 func TestACommandThatNeedsLinuxSaysSo(t *testing.T) {
 	for _, c := range append(commands(), repozoCommand()) {
-		require.NoError(t, worksOn("linux", c, 0))
+		require.NoError(t, app.WorksOn("linux", c, 0))
 	}
-	require.NoError(t, worksOn("darwin", findCommand("recover"), 501))
-	for _, err := range []error{worksOn("darwin", findCommand("backup"), 501),
-		worksOn("darwin", findCommand("repozo"), 501),
-		worksOn("darwin", findCommand("recover"), 0)} {
+	require.NoError(t, app.WorksOn("darwin", app.FindCommand("recover"), 501))
+	for _, err := range []error{app.WorksOn("darwin", app.FindCommand("backup"), 501),
+		app.WorksOn("darwin", app.FindCommand("repozo"), 501),
+		app.WorksOn("darwin", app.FindCommand("recover"), 0)} {
 		require.ErrorIs(t, err, fault.Usage)
 		require.ErrorContains(t, err, "only on Linux")
 		require.NotEmpty(t, fault.Next(err))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
@@ -184,7 +185,7 @@ func TestTheWatchdogHearsNothingOfAWatchThatHangs(t *testing.T) {
 	zodbrepl(t, "backup", "-f", master, "-r", repo)
 
 	h := &monitor.Health{}
-	n := &notifier{health: h}
+	n := &daemon.Notifier{Health: h}
 	src := held{backend.Dir(repo), make(chan struct{}), make(chan struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
@@ -194,19 +195,19 @@ func TestTheWatchdogHearsNothingOfAWatchThatHangs(t *testing.T) {
 		done <- err
 	}()
 	<-src.reached
-	require.True(t, n.alive(), "it got so far")
+	require.True(t, n.Alive(), "it got so far")
 	for range 3 {
-		require.False(t, n.alive(), "it hangs in the listing")
+		require.False(t, n.Alive(), "it hangs in the listing")
 	}
 	close(src.goOn)
 	go func() {
 		for range src.reached {
 		}
 	}()
-	until(t, "it goes on", n.alive)
+	until(t, "it goes on", n.Alive)
 	until(t, "it rests", func() bool { _, resting := h.Progress(); return resting })
 	for range 3 {
-		require.True(t, n.alive(), "it rests")
+		require.True(t, n.Alive(), "it rests")
 	}
 	cancel()
 	require.NoError(t, <-done)
@@ -214,7 +215,7 @@ func TestTheWatchdogHearsNothingOfAWatchThatHangs(t *testing.T) {
 
 func TestTheEndIsToldOnOneLine(t *testing.T) {
 	var said []string
-	n := &notifier{send: func(s string) { said = append(said, s) }}
-	n.end(errors.Join(fault.New(fault.Gap, "one"), errors.New("two")))
+	n := &daemon.Notifier{Send: func(s string) { said = append(said, s) }}
+	n.End(errors.Join(fault.New(fault.Gap, "one"), errors.New("two")))
 	require.Equal(t, []string{"STOPPING=1\nSTATUS=one; two"}, said)
 }

@@ -12,7 +12,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // uncomparedSite makes a full backup while an entry is lost. It returns the good Data.fs, and what restores the entry.

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 )
 
 const plainWarning = "the backups in this target are not encrypted"

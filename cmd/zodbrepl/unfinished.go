@@ -9,14 +9,15 @@ import (
 	"path/filepath"
 	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/audit"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/health/audit"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // examination is a run of drill, verify or check-fs on one subject. If it ends without a result, that is a finding:
@@ -32,21 +33,21 @@ type examination struct {
 	known func() site.Known // finds the Data.fs of a repository that was given by its path
 }
 
-// ofData returns an examination of the Data.fs of the command.
-func (c *common) ofData(kind finding.Kind, depth finding.Depth) examination {
-	data := site.Absolute(c.data)
+// examinationOfData returns an examination of the Data.fs of the command.
+func examinationOfData(c *app.Common, kind finding.Kind, depth finding.Depth) examination {
+	data := site.Absolute(c.Data)
 	return examination{kind: kind, depth: depth, subject: data, data: data}
 }
 
-// ofRepository returns an examination of the repository of the command, which is open as repo.
-func (c *common) ofRepository(kind finding.Kind, depth finding.Depth, repo backend.Source) examination {
-	return examination{kind: kind, depth: depth, subject: repo.String(), repo: repo, data: c.configuredData(),
-		known: c.advisor().known}
+// examinationOfRepository returns an examination of the repository of the command, which is open as repo.
+func examinationOfRepository(c *app.Common, kind finding.Kind, depth finding.Depth, repo backend.Source) examination {
+	return examination{kind: kind, depth: depth, subject: repo.String(), repo: repo, data: configuredData(c),
+		known: c.Advisor().Known}
 }
 
 // configuredData returns the configured Data.fs that is backed up into the repository of the command, or follows it.
-func (c *common) configuredData() string {
-	if s := c.db.Implied(); c.db.Repository == s.Repository || c.db.Repository == s.From {
+func configuredData(c *app.Common) string {
+	if s := c.DB.Implied(); c.DB.Repository == s.Repository || c.DB.Repository == s.From {
 		return s.Data
 	}
 	return ""
@@ -62,13 +63,13 @@ func isFailure(ctx context.Context, err error) bool {
 
 // begin lets check report a kill of this process, until end is called. The check of another host may watch a copy that
 // is not this host's own, so a drill is announced there. verify promises to change nothing in such a copy.
-func (e examination) begin(ctx context.Context, c *common) (end func()) {
+func (e examination) begin(ctx context.Context, c *app.Common) (end func()) {
 	unlock := e.lock(ctx, c)
 	if e.kind != finding.UnfinishedDrill || e.data != "" {
 		return unlock
 	}
 	withdraw := e.record(ctx, func() (func(), error) {
-		dir := backend.Dir(c.db.Repository.Local())
+		dir := backend.Dir(c.DB.Repository.Local())
 		if dir != "" && audit.BacksUpInto(dir) || !hasBackups(ctx, e.repo) {
 			return nil, errors.ErrUnsupported
 		}
@@ -79,12 +80,12 @@ func (e examination) begin(ctx context.Context, c *common) (end func()) {
 
 // lock shows a kill at once, but only where the jobs of this host keep their records: in a directory that it backs up
 // into or drills, or beside the configured Data.fs.
-func (e examination) lock(ctx context.Context, c *common) (end func()) {
+func (e examination) lock(ctx context.Context, c *app.Common) (end func()) {
 	return e.record(ctx, func() (func(), error) {
-		if repo := backend.Dir(c.db.Repository.Local()); e.repo != nil && repo != "" &&
+		if repo := backend.Dir(c.DB.Repository.Local()); e.repo != nil && repo != "" &&
 			(audit.BacksUpInto(repo) || e.kind == finding.UnfinishedDrill && hasBackups(ctx, repo)) {
 			return finding.Open(ctx, "", repo).Begin(ctx, e.kind, e.depth, e.subject)
-		} else if site.Absolute(e.data) == site.Absolute(c.db.Configured.Data) && isDataFile(ctx, e.data) {
+		} else if site.Absolute(e.data) == site.Absolute(c.DB.Configured.Data) && isDataFile(ctx, e.data) {
 			return finding.Open(ctx, e.data, nil).Begin(ctx, e.kind, e.depth, e.subject)
 		}
 		return nil, errors.ErrUnsupported
@@ -93,12 +94,12 @@ func (e examination) lock(ctx context.Context, c *common) (end func()) {
 
 // record bounds the time that it takes to store the record of a running examination, and to remove it.
 func (e examination) record(ctx context.Context, store func() (func(), error)) (end func()) {
-	remove, err := timeout.Get(ctx, briefly(e.subject), store, func(remove func()) { remove() })
+	remove, err := timeout.Get(ctx, app.Briefly(e.subject), store, func(remove func()) { remove() })
 	if err != nil { // whoever can read may examine
 		return func() {}
 	}
 	return func() {
-		_ = timeout.Do(context.WithoutCancel(ctx), briefly(e.subject), func() error { remove(); return nil })
+		_ = timeout.Do(context.WithoutCancel(ctx), app.Briefly(e.subject), func() error { remove(); return nil })
 	}
 }
 
@@ -130,7 +131,7 @@ func (e examination) failed(ctx context.Context, log *slog.Logger, err error) {
 func (e examination) finished(ctx context.Context, log *slog.Logger) {
 	finding.Open(ctx, "", e.repo).Settle(ctx, log, e.kind, e.depth, e.subject, nil)
 	data := cmp.Or(e.data, e.known().Data)
-	_ = timeout.Do(ctx, briefly(data), func() error { // a finding that stays is reported
+	_ = timeout.Do(ctx, app.Briefly(data), func() error { // a finding that stays is reported
 		record := finding.Open(ctx, data, nil)
 		if f, _ := record.Get(e.kind); f.Subject == e.subject {
 			record.Settle(ctx, log, e.kind, e.depth, e.subject, nil)
@@ -140,7 +141,7 @@ func (e examination) finished(ctx context.Context, log *slog.Logger) {
 }
 
 func (o *verifyOptions) verification(repo backend.Source) examination {
-	e := o.ofRepository(finding.UnfinishedVerify, finding.Thorough, repo)
+	e := examinationOfRepository(&o.Common, finding.UnfinishedVerify, finding.Thorough, repo)
 	if backend.RequireUnsealed(repo) != nil {
 		e.depth = finding.Recent
 	} else if o.quick {
@@ -156,7 +157,7 @@ func (o *verifyOptions) settleVerification(ctx context.Context, log *slog.Logger
 		err = cmp.Or(err, res.blobs.Unread)
 	}
 	e := o.verification(repo)
-	isOfBlobs := len(res.Chains) > 0 && (o.blobs != "" || res.blobs.Damage != nil)
+	isOfBlobs := len(res.Chains) > 0 && (o.Blobs != "" || res.blobs.Damage != nil)
 	if err == nil && !res.Partial {
 		e.finished(ctx, log)
 	} else if !isOfBlobs || !fault.IsUnusable(err) { // damage in a blob directory is a result
@@ -175,7 +176,7 @@ func isDataFile(ctx context.Context, path string) bool {
 	if path == "" || repository.StampOf(filepath.Base(path)) != "" { // verify answers for an increment
 		return false
 	}
-	return timeout.Do(ctx, briefly(path), func() error {
+	return timeout.Do(ctx, app.Briefly(path), func() error {
 		_, closer, err := filestorage.Open(path)
 		if err == nil {
 			return closer.Close()

@@ -10,16 +10,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 )
 
 func TestABadSectorIsDamageAndASignalIsNoFailure(t *testing.T) {
-	o := checkFSOptions{common: common{data: filepath.Join(t.TempDir(), "Data.fs")}}
-	require.NoError(t, os.WriteFile(o.data, []byte("FS30"), 0o600))
+	o := checkFSOptions{Common: app.Common{Data: filepath.Join(t.TempDir(), "Data.fs")}}
+	require.NoError(t, os.WriteFile(o.Data, []byte("FS30"), 0o600))
 	fail := func(ctx context.Context, errno syscall.Errno) (kinds []finding.Kind, next string) {
-		err := o.failed(ctx, &console{stderr: io.Discard}, &os.PathError{Op: "read", Path: o.data, Err: errno})
-		for _, f := range finding.Open(t.Context(), o.data, nil).All() {
+		err := o.failed(ctx, &ui.Console{Stderr: io.Discard}, &os.PathError{Op: "read", Path: o.Data, Err: errno})
+		for _, f := range finding.Open(t.Context(), o.Data, nil).All() {
 			kinds = append(kinds, f.Kind)
 		}
 		return kinds, fault.Next(err)
@@ -31,7 +33,7 @@ func TestABadSectorIsDamageAndASignalIsNoFailure(t *testing.T) {
 
 	kinds, _ = fail(t.Context(), syscall.ESTALE)
 	require.Equal(t, []finding.Kind{finding.UnfinishedCheckFS}, kinds)
-	visible, err := filepath.Glob(o.data + ".zodbrepl-findings/*.json")
+	visible, err := filepath.Glob(o.Data + ".zodbrepl-findings/*.json")
 	require.NoError(t, err)
 	require.Empty(t, visible, "an earlier release would take it for damage")
 

@@ -10,22 +10,24 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/browse"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/look"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 )
 
-func verifyCommand() *command {
-	return &command{
-		name:  "verify",
-		usage: "verify a site, a repository, or a Data.fs against it",
-		text: `With a configuration, verify covers the whole site: Data.fs, the blob
+func verifyCommand() *app.Command {
+	return &app.Command{
+		Name:  "verify",
+		Usage: "verify a site, a repository, or a Data.fs against it",
+		Text: `With a configuration, verify covers the whole site: Data.fs, the blob
 directory, the repository and every target. It puts back the files that the
 repository or a target has lost, from any other copy. From a bucket or over
 SFTP it reads --max-download in one run, and the next run continues. On a
@@ -49,19 +51,19 @@ repository, which must be a local directory unless -f is given.
 An encrypted repository needs recovery.key. With writer.key, only --quick
 works: it checks entries, blob lists, full backups, and the headers of other
 files, and clears no finding.`,
-		example:  "zodbrepl verify -r /var/backups/zodb\nzodbrepl verify -f /srv/zeo/Data.fs -r /var/backups/zodb",
-		codes:    []int{4, 5, 6},
-		usual:    "repository data quick max-time verbose storage",
-		use:      site.Examines | site.Decrypts,
-		is:       portable | forEach | notifies | pings | vouches | verifies,
-		settings: "repository max-download jobs" + placeSettings,
-		options:  func() options { return &verifyOptions{} },
-		run:      each(runVerify),
+		Example:  "zodbrepl verify -r /var/backups/zodb\nzodbrepl verify -f /srv/zeo/Data.fs -r /var/backups/zodb",
+		Codes:    []int{4, 5, 6},
+		Usual:    "repository data quick max-time verbose storage",
+		Use:      site.Examines | site.Decrypts,
+		Is:       app.Portable | app.ForEach | app.Notifies | app.Pings | app.Vouches | app.Verifies,
+		Settings: "repository max-download jobs" + app.PlaceSettings,
+		Options:  func() app.Options { return &verifyOptions{} },
+		Run:      app.Each(runVerify),
 	}
 }
 
 type verifyOptions struct {
-	common
+	app.Common
 	damaged     damagedObjects
 	quick       bool
 	maxTime     time.Duration
@@ -70,92 +72,92 @@ type verifyOptions struct {
 	uncompared copyCheck // of a configured Data.fs; no flag sets it
 }
 
-func (o *verifyOptions) flags() []cli.Flag {
-	return o.withPlace(
-		o.repositoryFlag(),
-		textFlag(&o.data, "data f", "", "compare `DATA.FS` with the hashes of its backups"),
-		boolFlag(&o.quick, "quick",
+func (o *verifyOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		o.RepositoryFlag(),
+		app.TextFlag(&o.Data, "data f", "", "compare `DATA.FS` with the hashes of its backups"),
+		app.BoolFlag(&o.quick, "quick",
 			"check only stored sizes and SHA-256, and the sizes of blobs; decompress only increments without a hash"),
-		textFlag(&o.blobs, "blobs", "", "also check that the blob directory `DIR` has the blobs of the newest chain, "+
+		app.TextFlag(&o.Blobs, "blobs", "", "also check that the blob directory `DIR` has the blobs of the newest chain, "+
 			"and read them; with --quick, compare their sizes"),
-		timeFlag(&o.maxTime, "max-time", 0,
+		app.TimeFlag(&o.maxTime, "max-time", 0,
 			"start no new work after `TIME`; the next run with this option continues from there"),
-		textFlag(&o.maxDownload, "max-download", "10GiB",
+		app.TextFlag(&o.maxDownload, "max-download", "10GiB",
 			"read `SIZE` from each bucket or SFTP target of the configuration; the next run continues"),
-		o.jobsFlag(), o.jsonFlag(), o.verboseFlag(),
+		o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
 // Only a verify with --max-time writes hints into every repository.
-func (o *verifyOptions) mode() mode { return mode{uncounted: !o.given["max-time"]} }
+func (o *verifyOptions) Mode() app.Mode { return app.Mode{Uncounted: !o.Given["max-time"]} }
 
-func runVerify(ctx context.Context, o *verifyOptions, out *console) error {
-	source, err := o.open(o.repository, out.logger())
+func runVerify(ctx context.Context, o *verifyOptions, out *ui.Console) error {
+	source, err := o.Open(o.Repository, out.Logger())
 	if err != nil {
 		return err
 	}
 	defer source.Close()
 	sealed := backend.RequireUnsealed(source)
-	if sealed != nil && o.data != "" {
+	if sealed != nil && o.Data != "" {
 		return sealed
 	}
-	local, onlyData := o.db.Repository.Local(), o.data != "" && !o.quick && o.blobs == ""
+	local, onlyData := o.DB.Repository.Local(), o.Data != "" && !o.quick && o.Blobs == ""
 	if o.maxTime < 0 || o.maxTime > 0 && local == "" && !onlyData {
 		return fault.New(fault.Usage, "verify: --max-time needs a positive duration and a local repository")
 	}
 	whole, err := o.wholeSite(out)
 	if err != nil {
-		o.settleVerification(ctx, out.logger(), source, ownCheck{repository: err})
+		o.settleVerification(ctx, out.Logger(), source, ownCheck{repository: err})
 		return err
 	}
 	defer whole.Close()
 	running := o.verification(source)
 	if onlyData {
-		running = o.ofData(finding.UnfinishedComparison, finding.Broad)
+		running = examinationOfData(&o.Common, finding.UnfinishedComparison, finding.Broad)
 	}
-	if !o.quick || !o.isRepositoryTyped { // that one writes nothing into a sound repository
-		defer running.begin(ctx, &o.common)()
+	if !o.quick || !o.IsRepositoryTyped { // that one writes nothing into a sound repository
+		defer running.begin(ctx, &o.Common)()
 	}
-	verbose := o.verbose || isTerminal(out.stdout)
-	checks := incrementChecks{json: out.json, verbose: verbose && sealed == nil} // unread data is not called good
-	defer checks.close()
+	verbose := o.Verbose || ui.IsTerminal(out.Stdout)
+	checks := incrementChecks{json: out.JSON, verbose: verbose && sealed == nil} // unread data is not called good
+	defer checks.Close()
 	whole.CompareEntries(ctx, whole.targets()...)
 	own := o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
 	for tries := 0; tries < 3 && whole.heals(ctx, own); tries++ { // an entry hides its list, and a list its blobs
-		o.data, o.maxTime = "", 0 // only a whole round clears the finding
+		o.Data, o.maxTime = "", 0 // only a whole round clears the finding
 		own = o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
 	}
 	doc, damage, err := own.verifyDocument, own.data, own.repository
 	if doc.Partial = doc.Partial || own.isDataPartial; damage != nil && err != nil && doc.Repository != "" {
-		out.logger().Error("the repository has a fault too", "err", err, "next", fault.Next(err))
+		out.Logger().Error("the repository has a fault too", "err", err, "next", fault.Next(err))
 	}
 	err = cmp.Or(damage, err, whole.complete(ctx, own, &doc))
 	if err != nil {
 		doc.Places = o.damagedPlaces(ctx, source, own, out)
 	}
 	switch isPrinted := doc.Repository != "" && (!onlyData || doc.Data != nil); {
-	case out.json && isPrinted:
-		return cmp.Or(err, printSpooled(out.stdout, doc, &checks.spool))
-	case out.json:
+	case out.JSON && isPrinted:
+		return cmp.Or(err, ui.PrintSpooled(out.Stdout, doc, &checks.Spool))
+	case out.JSON:
 		return err
 	case !isPrinted:
-		printCopyChecks(out.resultWriter(), doc.Copies, verbose)
+		printCopyChecks(out.ResultWriter(), doc.Copies, verbose)
 		return err
 	}
-	defer printPlaces(out.resultWriter(), doc.Places)
-	printComparison(out.resultWriter(), doc.Data, verbose)
+	defer printPlaces(out.ResultWriter(), doc.Places)
+	printComparison(out.ResultWriter(), doc.Data, verbose)
 	if onlyData {
 		return err
 	}
-	return cmp.Or(err, checks.print(out.resultWriter(), doc))
+	return cmp.Or(err, checks.print(out.ResultWriter(), doc))
 }
 
 // verifyDocument is the result of verify in JSON.
 type verifyDocument struct {
 	verify.Result
-	Data   *scrub.Report `json:"data_check,omitempty"`
-	Copies []copyCheck   `json:"copy_checks,omitempty"`
-	Places []look.Place  `json:"damaged_objects,omitempty"`
+	Data   *scrub.Report  `json:"data_check,omitempty"`
+	Copies []copyCheck    `json:"copy_checks,omitempty"`
+	Places []browse.Place `json:"damaged_objects,omitempty"`
 }
 
 // ownCheck is the verification of Data.fs, the blob directory and one repository.
@@ -169,23 +171,23 @@ type ownCheck struct {
 
 // verifyOwn verifies all but the targets. blobs is the configured directory, or "".
 func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, onlyData bool, blobs string,
-	checks *incrementChecks, out *console) (c ownCheck) {
+	checks *incrementChecks, out *ui.Console) (c ownCheck) {
 	began := time.Now()
 	data, damage := o.verifyData(ctx, source, onlyData, out)
 	c.Result, c.Data, c.data = verify.Result{Repository: source.String(), OK: true}, data.Report, damage
 	if !onlyData {
-		tell, done := out.progress("verify")
+		tell, done := out.Progress("verify")
 		defer done()
-		v := verify.Options{Quick: o.quick, Jobs: o.jobs, Local: backend.Dir(o.db.Repository.Local()), Progress: tell,
-			Record: true, Each: checks.take, Damaged: o.damaged.add, Log: out.logger()}
+		v := verify.Options{Quick: o.quick, Jobs: o.Jobs, Local: backend.Dir(o.DB.Repository.Local()), Progress: tell,
+			Record: true, Each: checks.take, Damaged: o.damaged.add, Log: out.Logger()}
 		v.MaxTime = min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
-		v.Blobs = site.Absolute(cmp.Or(o.blobs, blobs))                 // a next step is typed in another directory
-		v.StandbyData, v.StandbyEntry = standbyOfBlobs(ctx, v.Blobs, cmp.Or(o.data, o.db.Configured.Data), source)
+		v.Blobs = site.Absolute(cmp.Or(o.Blobs, blobs))                 // a next step is typed in another directory
+		v.StandbyData, v.StandbyEntry = app.StandbyOfBlobs(ctx, v.Blobs, cmp.Or(o.Data, o.DB.Configured.Data), source)
 		v.Faulty = func(name string) { c.faulty = append(c.faulty, name) }
-		if checks.blocked = map[string]bool{}; isTerminal(out.stdout) && !out.json {
+		if checks.blocked = map[string]bool{}; ui.IsTerminal(out.Stdout) && !out.JSON {
 			v.Blocked = func(problem string) { checks.blocked[problem] = true }
 		}
-		if o.blobs == "" {
+		if o.Blobs == "" {
 			v.Live = &c.blobs
 		}
 		c.Result, c.repository = verify.Repository(ctx, source, v)
@@ -197,7 +199,7 @@ func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, on
 
 // incrementChecks has the output about the increments of a verification.
 type incrementChecks struct {
-	spool
+	ui.Spool
 	json, verbose bool
 	count         int
 	blocked       map[string]bool // the problems that a terminal gets as one line
@@ -210,11 +212,11 @@ func (c *incrementChecks) take(chain int, increments []verify.IncrementResult) {
 	}
 	if c.count += len(increments); c.json {
 		for _, key := range []string{"increment_checks", "increments"} { // the second is that of the first release
-			spoolList(&c.spool, piece{chain, key}, increments, verificationOf)
+			ui.SpoolList(&c.Spool, ui.Piece{Chain: chain, Key: key}, increments, verificationOf)
 		}
 		return
 	}
-	c.put(piece{chain: chain}, func(w io.Writer) error {
+	c.Put(ui.Piece{Chain: chain}, func(w io.Writer) error {
 		for _, inc := range increments {
 			if inc.Problem != "" {
 				plain.Fprintf(w, "BAD  %s\n     %s\n", inc.File, inc.Problem)
@@ -233,7 +235,7 @@ func verificationOf(increments []verify.IncrementResult) any {
 // print prints the result of the verification as text.
 func (c *incrementChecks) print(w io.Writer, r verifyDocument) error {
 	for chain := range r.Chains {
-		if err := c.writeTo(w, piece{chain: chain}); err != nil {
+		if err := c.WriteTo(w, ui.Piece{Chain: chain}); err != nil {
 			return err
 		}
 	}
@@ -279,3 +281,5 @@ func (c *incrementChecks) print(w io.Writer, r verifyDocument) error {
 	}
 	return nil
 }
+
+func (verifyDocument) LegacyName() string { return "verify" }

@@ -9,28 +9,29 @@ import (
 	"log/slog"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/continuity"
+	"zodbrepl/internal/browse"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/look"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
 )
 
 // verifyData compares the Data.fs of -f, or the configured one, with the repository. The Report is nil if nothing was
 // compared. alone: the run verifies nothing else.
-func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, alone bool, out *console) (scrub.Result,
+func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, alone bool, out *ui.Console) (scrub.Result,
 	error) {
-	isAsked := o.data != ""
+	isAsked := o.Data != ""
 	if !isAsked && !o.quick && backend.RequireUnsealed(source) == nil {
-		o.data = o.configuredData()
+		o.Data = configuredData(&o.Common)
 	}
-	if o.data == "" {
+	if o.Data == "" {
 		return scrub.Result{}, nil
 	}
 	res, err := o.compare(ctx, source, alone, out)
@@ -39,7 +40,7 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 	// check finds a divergence by itself, and the verification of the repository records its damage.
 	hasResult := err == nil || isBad || errors.Is(err, fault.Diverged) || !alone && fault.IsUnusable(err)
 	if !hasResult && (!isAsked || errors.Is(err, fault.Unreachable) || hasBackups(ctx, source)) {
-		o.ofData(finding.UnfinishedComparison, finding.Broad).failed(ctx, out.logger(), err)
+		examinationOfData(&o.Common, finding.UnfinishedComparison, finding.Broad).failed(ctx, out.Logger(), err)
 	}
 	if isAsked || err == nil || isRefused || isBad || ctx.Err() != nil {
 		return res, err
@@ -50,26 +51,26 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 		errors.Is(err, fault.Gap) { // a gap is reported with the repository
 		level = slog.LevelInfo
 	}
-	o.uncompared = copyCheck{o.data, "data", checkSkipped, fault.Line(err)}
+	o.uncompared = copyCheck{o.Data, "data", checkSkipped, fault.Line(err)}
 	if level == slog.LevelWarn {
 		o.uncompared.Result = checkUnexamined
 	}
-	out.logger().Log(ctx, level, "Data.fs was not verified", "data", o.data, "err", err, "next", fault.Next(err))
+	out.Logger().Log(ctx, level, "Data.fs was not verified", "data", o.Data, "err", err, "next", fault.Next(err))
 	return scrub.Result{}, nil
 }
 
-func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alone bool, out *console) (scrub.Result,
+func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alone bool, out *ui.Console) (scrub.Result,
 	error) {
-	o.data = site.Absolute(o.data)
-	applied, err := node.AppliedTo(o.data)
+	o.Data = site.Absolute(o.Data)
+	applied, err := node.AppliedTo(o.Data)
 	if err != nil {
 		return scrub.Result{}, err
 	}
-	record := hints.OpenFindings(ctx, o.data, source)
-	tell, done := out.progress("verify Data.fs")
+	record := hints.OpenFindings(ctx, o.Data, source)
+	tell, done := out.Progress("verify Data.fs")
 	defer done()
-	compare := scrub.FileOptions{Path: o.data, Applied: applied, MaxTime: o.maxTime,
-		Options: scrub.Options{Sources: []backend.Source{source}, Jobs: o.jobs, Progress: tell}}
+	compare := scrub.FileOptions{Path: o.Data, Applied: applied, MaxTime: o.maxTime,
+		Options: scrub.Options{Sources: []backend.Source{source}, Jobs: o.Jobs, Progress: tell}}
 	if !alone { // the repository gets the other half
 		compare.MaxTime -= o.maxTime / 2
 	}
@@ -78,18 +79,18 @@ func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alon
 		return res, err
 	}
 	defer res.Close()
-	res.Settle(ctx, out.logger(), record, o.data)
+	res.Settle(ctx, out.Logger(), record, o.Data)
 	return res, cmp.Or(res.Err(), res.Behind, res.Gap, err)
 }
 
 // damagedPlaces returns the paths of what is damaged. A run that is to be short recovers no chain for that.
 func (o *verifyOptions) damagedPlaces(ctx context.Context, source backend.Source, c ownCheck,
-	out *console) []look.Place {
+	out *ui.Console) []browse.Place {
 	if o.quick || o.maxTime > 0 {
 		source = nil
 	}
-	o.damaged.addReported(c.Data, o.data, c.data)
-	return o.damaged.places(ctx, o.newProgress(out), cmp.Or(o.data, o.configuredData()), source)
+	o.damaged.addReported(c.Data, o.Data, c.data)
+	return o.damaged.places(ctx, o.NewProgress(out), cmp.Or(o.Data, configuredData(&o.Common)), source)
 }
 
 // printComparison prints the damage, and if verbose what was compared. r may be nil.
@@ -105,5 +106,5 @@ func printComparison(w io.Writer, r *scrub.Report, verbose bool) {
 		rest = ", " + units.Bytes(r.Uncompared) + " not compared"
 	}
 	plain.Fprintf(w, "%s: %s; %s compared with chain %s%s\n", r.Data, state, units.Bytes(r.Compared), r.Chain, rest)
-	printSome(w, "BAD ", r.Ranges, int64(r.Count))
+	ui.PrintSome(w, "BAD ", r.Ranges, int64(r.Count))
 }

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"zodbrepl/incremental/repository"
-
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental/repository"
 )
 
 // newTwoChains returns a site whose two chains have three increments each.

@@ -10,15 +10,18 @@ import (
 	"strings"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/audit"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/audit"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
 )
 
@@ -49,7 +52,7 @@ func (c copyCheck) orFault(err error) copyCheck {
 	if err == nil {
 		return c
 	}
-	if c.Result, c.Note = checkUnexamined, fault.Line(err); mayBeDamage(err) {
+	if c.Result, c.Note = checkUnexamined, fault.Line(err); auditor.MayBeDamage(err) {
 		c.Result = checkDamaged
 	}
 	return c
@@ -69,7 +72,7 @@ func printCopyChecks(w io.Writer, checks []copyCheck, verbose bool) {
 type siteCheck struct {
 	audit.Site // without copies on a standby
 	o          *verifyOptions
-	out        *console
+	out        *ui.Console
 	budget     audit.Budget
 	maxTime    time.Duration // for all targets together
 	unknown    error         // why the targets are not known
@@ -79,34 +82,34 @@ type siteCheck struct {
 	healed     int // files of the repository
 }
 
-func (o *verifyOptions) wholeSite(out *console) (s *siteCheck, err error) {
+func (o *verifyOptions) wholeSite(out *ui.Console) (s *siteCheck, err error) {
 	s = &siteCheck{out: out}
 	if s.budget.Bytes, err = units.ParseBytes(o.maxDownload); err != nil {
 		return nil, fault.New(fault.Usage, "verify: --max-download %q", o.maxDownload).Because(err).
 			Remedy("give a size, such as 10GiB")
 	}
-	if o.isRepositoryTyped || o.isDataTyped {
+	if o.IsRepositoryTyped || o.IsDataTyped {
 		return s, nil
 	}
 	s.o, s.maxTime = o, o.maxTime
 	var st node.State
-	if data := o.db.Configured.Data; data != "" {
+	if data := o.DB.Configured.Data; data != "" {
 		st, _, _ = node.ReadState(data) // the comparison of Data.fs reports the error
 	}
-	if repo := backend.Dir(o.db.Repository.Local()); repo != "" && st.Role != node.Standby {
-		targets, unknown := o.db.Shipped()
-		to, err := o.connect(out.logger())
-		if s.unknown = cmp.Or(unknown, err, checkTargets(targets)); s.unknown != nil {
+	if repo := backend.Dir(o.DB.Repository.Local()); repo != "" && st.Role != node.Standby {
+		targets, unknown := o.DB.Shipped()
+		to, err := o.Connect(out.Logger())
+		if s.unknown = cmp.Or(unknown, err, app.CheckTargets(targets)); s.unknown != nil {
 			targets = nil
 		}
-		s.Site = openSite(o.db, repo, targets, to)
+		s.Site = auditor.OpenSite(o.DB, repo, targets, to)
 		s.MayWrite = audit.BacksUpInto(repo)
 	}
-	if s.Blobs = o.db.Configured.Blobs; s.Blobs == "" && st.Blobs != nil {
+	if s.Blobs = o.DB.Configured.Blobs; s.Blobs == "" && st.Blobs != nil {
 		s.Blobs = st.Blobs.Directory
 	}
 	if s.began, _ = clock.Now(); st.Role == node.Standby {
-		s.standby = o.db.Configured.Data
+		s.standby = o.DB.Configured.Data
 	}
 	if st.Role == node.Standby && (st.Blobs == nil || !st.Blobs.Whole) {
 		s.Blobs, s.unfilled = "", s.Blobs
@@ -119,7 +122,7 @@ func (s *siteCheck) targets() []audit.Copy { return s.Copies[min(1, len(s.Copies
 // heals puts back what the repository has lost, and reports whether it has changed.
 func (s *siteCheck) heals(ctx context.Context, own ownCheck) bool {
 	before := s.healed
-	isDamaged := mayBeDamage(own.repository) && !own.blobs.IsOnlyFault
+	isDamaged := auditor.MayBeDamage(own.repository) && !own.blobs.IsOnlyFault
 	if s.MayWrite && (isDamaged || own.HasOmissions && len(own.faulty) > 0) {
 		s.healed += s.Heal(ctx, s.Copies[0], own.faulty).Healed
 	}
@@ -153,9 +156,9 @@ func (s *siteCheck) complete(ctx context.Context, own ownCheck, doc *verifyDocum
 // vouchForStandby records that all files of a standby are good. Its watch passes that on to the master.
 func (s *siteCheck) vouchForStandby(ctx context.Context, lines []copyCheck) {
 	isOpen := func(c copyCheck) bool { return c.Kind != "repository" && c.Result != checkGood }
-	if s.standby != "" && s.maxTime == 0 && s.o.blobs == "" && !slices.ContainsFunc(lines, isOpen) {
+	if s.standby != "" && s.maxTime == 0 && s.o.Blobs == "" && !slices.ContainsFunc(lines, isOpen) {
 		at := s.began.UTC().Truncate(time.Second)
-		_ = evidence.OfStandby(s.standby).Write(ctx, evidence.Intact, evidence.Record{Since: at, Tried: at})
+		_ = auditstate.OfStandby(s.standby).Write(ctx, auditstate.Intact, auditstate.Record{Since: at, Tried: at})
 	}
 }
 
@@ -171,7 +174,7 @@ func (s *siteCheck) readTarget(ctx context.Context, c audit.Copy) audit.Result {
 		b.Until = time.Now().Add(s.maxTime / time.Duration(len(s.Copies)-1))
 	}
 	var done func()
-	b.Progress, done = s.out.progress("verify " + c.Place.String())
+	b.Progress, done = s.out.Progress("verify " + c.Place.String())
 	defer done()
 	res := s.Read(ctx, c, b)
 	if res.Failure != nil || res.Damage != nil {
@@ -181,7 +184,7 @@ func (s *siteCheck) readTarget(ctx context.Context, c audit.Copy) audit.Result {
 	if known, ok := finding.Open(ctx, "", c.Place).Get(finding.DamagedRepository); ok {
 		res.Damage = fault.New(fault.Corrupt, "").Because(known.Err())
 		if res.IsWhole && backend.RequireUnsealed(c.Place) == nil {
-			_, err := verify.Repository(ctx, c.Place, verify.Options{Jobs: s.o.jobs, Record: true, Log: s.Log,
+			_, err := verify.Repository(ctx, c.Place, verify.Options{Jobs: s.o.Jobs, Record: true, Log: s.Log,
 				Damaged: s.o.damaged.add})
 			if err == nil || fault.IsDamage(err) {
 				res.Damage = err
@@ -234,14 +237,14 @@ func (s *siteCheck) ownLines(own ownCheck) (lines []copyCheck) {
 		}
 		return copyCheck{where, kind, checkGood, ""}
 	}
-	if data := s.o.db.Configured.Data; data != "" && s.o.quick {
+	if data := s.o.DB.Configured.Data; data != "" && s.o.quick {
 		lines = append(lines, copyCheck{data, "data", checkSkipped, "--quick does not read it"})
 	} else if own.Data == nil && s.o.uncompared.Copy != "" {
 		lines = append(lines, s.o.uncompared)
 	} else if data != "" {
 		lines = append(lines, line(data, "data", own.Data != nil, own.isDataPartial).orFault(own.data))
 	}
-	if dir, b := cmp.Or(s.Blobs, s.unfilled), own.blobs; dir != "" && s.o.blobs == "" {
+	if dir, b := cmp.Or(s.Blobs, s.unfilled), own.blobs; dir != "" && s.o.Blobs == "" {
 		lines = append(lines, line(dir, "blobs", b.IsCompared && s.unfilled == "", own.Partial).
 			orFault(cmp.Or(b.Damage, b.Unread)))
 	}
@@ -249,9 +252,9 @@ func (s *siteCheck) ownLines(own ownCheck) (lines []copyCheck) {
 		own.repository = nil
 	}
 	if own.Repository != "" && len(own.Chains)+len(own.Problems) == 0 && errors.Is(own.repository, fault.Gap) {
-		return append(lines, copyCheck{s.o.db.Repository.Name, "repository", checkUnexamined,
+		return append(lines, copyCheck{s.o.DB.Repository.Name, "repository", checkUnexamined,
 			fault.Line(own.repository)})
 	}
-	return append(lines, line(s.o.db.Repository.Name, "repository", true, own.Partial).withHealed(s.healed).
+	return append(lines, line(s.o.DB.Repository.Name, "repository", true, own.Partial).withHealed(s.healed).
 		orFault(own.repository))
 }

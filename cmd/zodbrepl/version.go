@@ -12,14 +12,16 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/evidence"
-	"zodbrepl/internal/legacy"
-	"zodbrepl/internal/patch"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/zodb/patch"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/repair"
@@ -48,36 +50,36 @@ func buildCommit() string {
 	return commit
 }
 
-func versionCommand() *command {
-	return &command{
-		name:  "version",
-		usage: "print the version, and the formats of the stored files",
-		text: `Prints the version of the program, its commit, and the version of Go. The
+func versionCommand() *app.Command {
+	return &app.Command{
+		Name:  "version",
+		Usage: "print the version, and the formats of the stored files",
+		Text: `Prints the version of the program, its commit, and the version of Go. The
 other lines list the formats that it reads and writes, for each kind of
 stored file. A file of a later format is refused and left unchanged.`,
-		example: "zodbrepl version",
-		usual:   "json",
-		is:      portable,
-		options: func() options { return &versionOptions{} },
-		run:     each(runVersion),
+		Example: "zodbrepl version",
+		Usual:   "json",
+		Is:      app.Portable,
+		Options: func() app.Options { return &versionOptions{} },
+		Run:     app.Each(runVersion),
 	}
 }
 
 type versionOptions struct {
-	common
+	app.Common
 	short bool
 }
 
-func (o *versionOptions) flags() []cli.Flag {
-	return []cli.Flag{boolFlag(&o.short, "short", "omit the formats, as --version does"), o.jsonFlag()}
+func (o *versionOptions) Flags() []cli.Flag {
+	return []cli.Flag{app.BoolFlag(&o.short, "short", "omit the formats, as --version does"), o.JSONFlag()}
 }
 
-func runVersion(_ context.Context, o *versionOptions, out *console) error {
+func runVersion(_ context.Context, o *versionOptions, out *ui.Console) error {
 	v := versionDocument{Version: version, Commit: commit, Go: runtime.Version()}
 	if !o.short {
 		v.Formats, v.Releases = fileFormats(), []string{legacy.Release}
 	}
-	return out.report(v, func(w io.Writer) {
+	return out.Report(v, func(w io.Writer) {
 		plain.Fprintf(w, "zodbrepl %s, commit %s, %s\n", v.Version, v.Commit, v.Go)
 		if !o.short {
 			printFormats(w, v)
@@ -115,7 +117,7 @@ func fileFormats() []fileFormat {
 		{Kind: "overwritten-bytes", Writes: repair.OverwrittenFormat},
 		both("bucket", s3.Format),
 		both("encrypted-target", encrypted.Format),
-		both("faulty-entries", evidence.ChangesFormat),
+		both("faulty-entries", auditstate.ChangesFormat),
 		both("patch", patch.Format),
 	}
 }

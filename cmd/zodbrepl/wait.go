@@ -8,21 +8,24 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/moment"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/moment"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
-func waitCommand() *command {
-	return &command{
-		name:  "wait",
-		usage: "wait until standbys have a transaction",
-		text: `Exits with code 0 as soon as the standbys have stored the transaction
+func waitCommand() *app.Command {
+	return &app.Command{
+		Name:  "wait",
+		Usage: "wait until standbys have a transaction",
+		Text: `Exits with code 0 as soon as the standbys have stored the transaction
 durably. Each standby writes its status into the repository, at most once a
 second. A script can use this to confirm that a deployment is replicated.
 Without backup --live this takes until the next backup is shipped and
@@ -31,64 +34,64 @@ count, however new they are.
 
 For a configured database (--storage), it waits for the last transaction of
 its Data.fs, and counts the standbys of its repository and its targets.`,
-		example:    "zodbrepl wait --from /mnt/zodb --data /srv/zeo/Data.fs --standbys 2",
-		codes:      []int{6},
-		usual:      "from data tid standbys timeout",
-		selectedBy: "data",
-		options:    func() options { return &waitOptions{} },
-		run:        each(runWait),
+		Example:    "zodbrepl wait --from /mnt/zodb --data /srv/zeo/Data.fs --standbys 2",
+		Codes:      []int{6},
+		Usual:      "from data tid standbys timeout",
+		SelectedBy: "data",
+		Options:    func() app.Options { return &waitOptions{} },
+		Run:        app.Each(runWait),
 	}
 }
 
 type waitOptions struct {
-	common
+	app.Common
 	tid      string
 	standbys int
 	timeout  time.Duration
 	targets  []string // their standbys count too
 }
 
-func (o *waitOptions) flags() []cli.Flag {
-	return o.withPlace(
-		needed{textFlag(&o.from, "from", "", "the `REPOSITORY` that the standbys follow")},
-		textFlag(&o.tid, "tid", "", "the `TID` to wait for, as zodbrepl or ZODB prints it"),
-		textFlag(&o.data, "data f", "", "instead of --tid: wait for the last transaction that `DATA.FS` has now"),
-		intFlag(&o.standbys, "standbys", 1, "the number of standbys to wait for"),
-		timeFlag(&o.timeout, "timeout", time.Minute, "fail after `TIME`"),
-		o.jsonFlag(), o.storageFlag(), o.configFlag(),
+func (o *waitOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		app.Needed{StringFlag: app.TextFlag(&o.From, "from", "", "the `REPOSITORY` that the standbys follow")},
+		app.TextFlag(&o.tid, "tid", "", "the `TID` to wait for, as zodbrepl or ZODB prints it"),
+		app.TextFlag(&o.Data, "data f", "", "instead of --tid: wait for the last transaction that `DATA.FS` has now"),
+		app.IntFlag(&o.standbys, "standbys", 1, "the number of standbys to wait for"),
+		app.TimeFlag(&o.timeout, "timeout", time.Minute, "fail after `TIME`"),
+		o.JSONFlag(), o.StorageFlag(), o.ConfigFlag(),
 	)
 }
 
-func (o *waitOptions) complete(line commandLine) error {
-	if o.from != "" && cmp.Or(o.tid, o.data) != "" && !line.hasStorage() {
-		o.ignoreDatabase()
+func (o *waitOptions) Complete(line app.CommandLine) error {
+	if o.From != "" && cmp.Or(o.tid, o.Data) != "" && !line.HasStorage() {
+		o.IgnoreDatabase()
 		return nil
 	}
-	var given []givenOption
-	if o.given["from"] {
-		given = append(given, givenOption{"repository", []string{o.from}})
+	var given []app.GivenOption
+	if o.Given["from"] {
+		given = append(given, app.GivenOption{Name: "repository", Values: []string{o.From}})
 	}
-	if o.given["data"] {
-		given = append(given, givenOption{"data", []string{o.data}})
+	if o.Given["data"] {
+		given = append(given, app.GivenOption{Name: "data", Values: []string{o.Data}})
 	}
-	db, err := o.resolveDatabase(given...)
+	db, err := o.ResolveDatabase(given...)
 	if err != nil {
 		return err
 	}
-	if o.connectAs(db); !o.given["tid"] {
-		o.data = db.data
+	if o.ConnectAs(db); !o.Given["tid"] {
+		o.Data = db.Data
 	}
-	if o.given["from"] {
+	if o.Given["from"] {
 		return nil
 	}
-	if o.from, o.targets = db.repository, db.targets; db.data == "" {
+	if o.From, o.targets = db.Repository, site.Texts(db.DB.Targets); db.Data == "" {
 		return nil
 	}
-	st, _, err := node.ReadState(db.data)
-	if err == nil && (st.Role == node.Standby || o.from == "") { // a standby writes nothing into its own repository
+	st, _, err := node.ReadState(db.Data)
+	if err == nil && (st.Role == node.Standby || o.From == "") { // a standby writes nothing into its own repository
 		var watch *watchOptions
-		if watch, err = resolve[*watchOptions](watchCommand(), &db.common); watch.from != "" {
-			o.from, o.targets = watch.from, nil
+		if watch, err = app.Resolve[*watchOptions](watchCommand(), db); watch.From != "" {
+			o.From, o.targets = watch.From, nil
 		}
 	}
 	return err
@@ -100,10 +103,10 @@ type waitDocument struct {
 	Standbys []repository.StandbyStatus `json:"standbys"` // that have it
 }
 
-func runWait(ctx context.Context, o *waitOptions, out *console) error {
+func runWait(ctx context.Context, o *waitOptions, out *ui.Console) error {
 	var places []backend.Place
-	for _, where := range append([]string{o.from}, o.targets...) {
-		place, err := o.open(where, out.logger())
+	for _, where := range append([]string{o.From}, o.targets...) {
+		place, err := o.Open(where, out.Logger())
 		if err != nil {
 			return err
 		}
@@ -112,7 +115,7 @@ func runWait(ctx context.Context, o *waitOptions, out *console) error {
 	}
 	var err error
 	doc := waitDocument{}
-	switch tid, data := o.tid, o.data; {
+	switch tid, data := o.tid, o.Data; {
 	case (tid == "") == (data == ""):
 		return fault.New(fault.Usage, "wait: give either --tid or --data")
 	case tid != "":
@@ -124,11 +127,11 @@ func runWait(ctx context.Context, o *waitOptions, out *console) error {
 		return err
 	}
 	doc.Standbys, err = transport.Wait(ctx, transport.WaitOptions{Places: places, TID: doc.TID,
-		Data: o.data, Standbys: o.standbys, Timeout: o.timeout})
+		Data: o.Data, Standbys: o.standbys, Timeout: o.timeout})
 	if err != nil {
 		return err
 	}
-	return out.report(doc, func(w io.Writer) {
+	return out.Report(doc, func(w io.Writer) {
 		for _, s := range doc.Standbys {
 			plain.Fprintf(w, "%s has transaction %s\n", s.Host, doc.TID)
 		}

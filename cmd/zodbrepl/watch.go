@@ -9,21 +9,24 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
+	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/hook"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/notify/hook"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 )
 
-func watchCommand() *command {
-	return &command{
-		name:  "watch",
-		usage: "keep a standby's Data.fs current (daemon)",
-		text: `Verifies each increment completely, then appends it to the standby's Data.fs.
+func watchCommand() *app.Command {
+	return &app.Command{
+		Name:  "watch",
+		Usage: "keep a standby's Data.fs current (daemon)",
+		Text: `Verifies each increment completely, then appends it to the standby's Data.fs.
 A new full backup is restored beside Data.fs and then replaces it. watch
 holds ZODB's lock, so that no ZEO server opens Data.fs for writing. A
 read-only FileStorage may open it.
@@ -57,72 +60,72 @@ has exited, for instance after a promotion, the port is closed.
 
 As a systemd service of Type=notify, watch notifies systemd when it follows
 the repository, of its status, and, for the watchdog, of its progress.`,
-		example: "zodbrepl watch --from /srv/increments --data /srv/zeo/Data.fs \\\n" +
+		Example: "zodbrepl watch --from /srv/increments --data /srv/zeo/Data.fs \\\n" +
 			"   --refuse-if-address 10.0.0.5",
-		codes:      []int{3, 4, 5, 6},
-		usual:      "from data blobs once storage",
-		use:        site.Follows | site.Decrypts,
-		is:         serves | replays | notifies | pings | vouches,
-		selectedBy: "blobs",
-		unchanged:  noLoss,
-		grace:      16, // it writes the index
-		settings: "data from blobs no-blobs blob-grace master-address:refuse-if-address accept-handover exec " +
-			"interval http zeo zeo-blobs max-lag" + placeSettings + httpSettings + zeoSettings,
-		unused: []unused{
-			{forZEO + " zeo-blobs", "requires --zeo", without("zeo")},
-			{forHTTP, "requires --http", without("http")},
-			{"exec", "requires --accept-handover", func(v *values) bool { return !v.isOn("accept-handover") }},
+		Codes:      []int{3, 4, 5, 6},
+		Usual:      "from data blobs once storage",
+		Use:        site.Follows | site.Decrypts,
+		Is:         app.Serves | app.Replays | app.Notifies | app.Pings | app.Vouches,
+		SelectedBy: "blobs",
+		Unchanged:  app.NoLoss,
+		Grace:      16, // it writes the index
+		Settings: "data from blobs no-blobs blob-grace master-address:refuse-if-address accept-handover exec " +
+			"interval http zeo zeo-blobs max-lag" + app.PlaceSettings + app.HTTPSettings + app.ZEOSettings,
+		Unused: []app.Unused{
+			{Options: app.ForZEO + " zeo-blobs", Why: "requires --zeo", When: app.Without("zeo")},
+			{Options: app.ForHTTP, Why: "requires --http", When: app.Without("http")},
+			{Options: "exec", Why: "requires --accept-handover", When: func(v *app.Values) bool { return !v.IsOn("accept-handover") }},
 		},
-		options: func() options { return &watchOptions{} },
-		run:     eachWithResult(runWatch),
+		Options: func() app.Options { return &watchOptions{} },
+		Run:     app.EachWithResult(runWatch),
 	}
 }
 
 type watchOptions struct {
-	common
-	httpOptions
-	zeoOptions
+	app.Common
+	app.HTTPOptions
+	app.ZEOOptions
 	once, acceptHandover, noBlobs         bool
 	interval, blobGrace, maxLag, maxQuiet time.Duration
 	refuseIfAddress                       []string
 	exec, zeoBlobs                        string
 }
 
-func (o *watchOptions) flags() []cli.Flag {
-	return slices.Concat(o.withPlace(
-		needed{textFlag(&o.from, "from", "",
+func (o *watchOptions) Flags() []cli.Flag {
+	return slices.Concat(o.WithPlace(
+		app.Needed{StringFlag: app.TextFlag(&o.From, "from", "",
 			"the `REPOSITORY` to follow: a directory, or "+transport.RemoteForms()+" to pull from another host")},
-		o.dataFlag("the standby's `DATA.FS`; it is created if it does not exist"),
-		boolFlag(&o.once, "once", "apply everything that has arrived, then exit"),
-		timeFlag(&o.interval, "interval", standby.DefaultInterval, "the `TIME` between two polls of the repository"),
-		listFlag(&o.refuseIfAddress, "refuse-if-address", "refuse while this host has the master's `ADDRESS`, an IP "+
+		o.DataFlag("the standby's `DATA.FS`; it is created if it does not exist"),
+		app.BoolFlag(&o.once, "once", "apply everything that has arrived, then exit"),
+		app.TimeFlag(&o.interval, "interval", standby.DefaultInterval, "the `TIME` between two polls of the repository"),
+		app.ListFlag(&o.refuseIfAddress, "refuse-if-address", "refuse while this host has the master's `ADDRESS`, an IP "+
 			"address or a name, which is resolved at each poll"),
-		boolFlag(&o.acceptHandover, "accept-handover", "become the master when the master hands over to this standby"),
-		textFlag(&o.exec, "exec", "", "with --accept-handover: the shell `COMMAND` that starts the ZEO server"),
-		textFlag(&o.blobs, "blobs", "", "the standby's blob directory `DIR`, to which the blobs of each increment "+
+		app.BoolFlag(&o.acceptHandover, "accept-handover", "become the master when the master hands over to this standby"),
+		app.TextFlag(&o.exec, "exec", "", "with --accept-handover: the shell `COMMAND` that starts the ZEO server"),
+		app.TextFlag(&o.Blobs, "blobs", "", "the standby's blob directory `DIR`, to which the blobs of each increment "+
 			"are copied first; by default that of the previous run"),
-		boolFlag(&o.noBlobs, "no-blobs", "do not copy blobs: another tool copies them"),
-		timeFlag(&o.blobGrace, "blob-grace", standby.DefaultBlobGrace,
+		app.BoolFlag(&o.noBlobs, "no-blobs", "do not copy blobs: another tool copies them"),
+		app.TimeFlag(&o.blobGrace, "blob-grace", standby.DefaultBlobGrace,
 			"keep a blob for `TIME` after a pack on the master has removed it"),
-		o.jsonFlag(), o.verboseFlag(),
-	), o.httpFlags("",
+		o.JSONFlag(), o.VerboseFlag(),
+	), o.HTTPFlags("",
 		"serve the status page, /healthz, /role and /metrics at `HOST:PORT`; without HOST on the loopback interface "+
 			"only",
 	), []cli.Flag{
-		timeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
+		app.TimeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
 			"report unhealthy if the standby was last up to date more than `TIME` ago"),
-		timeFlag(&o.maxQuiet, "max-quiet", 0, "report unhealthy if nothing was applied for longer than `TIME`, for "+
+		app.TimeFlag(&o.maxQuiet, "max-quiet", 0, "report unhealthy if nothing was applied for longer than `TIME`, for "+
 			"a database that is never idle that long; by default there is no limit"),
-	}, o.zeoFlags(), []cli.Flag{
-		textFlag(&o.zeoBlobs, "zeo-blobs", "", "send ZEO clients the blobs in `DIR`, which the hosts share or "+
+	}, o.ZEOFlags(), []cli.Flag{
+		app.TextFlag(&o.zeoBlobs, "zeo-blobs", "", "send ZEO clients the blobs in `DIR`, which the hosts share or "+
 			"another tool copies; by default the blobs that watch copies"),
 	})
 }
 
-func (o *watchOptions) mode() mode { return mode{service: !o.once} }
+func (o *watchOptions) Mode() app.Mode { return app.Mode{Service: !o.once} }
 
-func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
-	place, err := o.open(o.from, out.logger())
+func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error) {
+	place, err := o.Open(o.From, out.Logger())
 	if err != nil {
 		return nil, err
 	}
@@ -131,37 +134,37 @@ func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	health, err := o.health(ctx, out.logger())
+	health, err := o.health(ctx, out.Logger())
 	if err != nil {
 		return nil, err
 	}
-	log := out.logger()
+	log := out.Logger()
 	if !o.once {
-		log = out.serviceLogger()
+		log = out.ServiceLogger()
 	}
-	w.Readers, err = interruptible(ctx, func() (standby.Readers, error) { return o.readers(health, log) })
+	w.Readers, err = ui.Interruptible(ctx, func() (standby.Readers, error) { return o.readers(health, log) })
 	if err != nil {
 		return nil, asService(ctx, err)
 	}
-	stop, err := o.serveHTTP(ctx, o.command, health.Handler(), log)
+	stop, err := o.ServeHTTP(ctx, o.Command, health.Handler(), log)
 	if err != nil {
 		return nil, asService(ctx, err)
 	}
 	defer stop()
-	ended, hooks := notifySystemd(ctx, health, log), out.notifier.Hooks
-	replays, lookedOut := replayed{health, hooks.Trail(ctx), o.afterReplay}, lookOut(ctx, out.notifier, health)
+	ended, hooks := daemon.NotifySystemd(ctx, health, log), out.Notifier.Hooks
+	replays, lookedOut := daemon.Replayed{Observer: health, Trail: hooks.Trail(ctx), Command: o.AfterReplay}, daemon.LookOut(ctx, out.Notifier, health)
 	w.Source, w.Log, w.Observer = place, log, replays
 	if !o.once { // else its error is recorded like that of any command
-		record := func(err error) { recordDamage(ctx, &o.common, log, err) }
-		w.Observer = damageObserver{replays, o.advisor(), record, new(problem.Tracker)}
+		record := func(err error) { app.RecordDamage(ctx, &o.Common, log, err) }
+		w.Observer = app.DamageObserver{Observer: replays, Steps: o.Advisor(), Record: record, Last: new(fault.Tracker)}
 	}
-	w.CompleteCommand = o.advisor().complete
-	if o.beforeReplay != "" {
-		w.BeforeReplay = func(ctx context.Context) error { return hooks.BeforeReplay(ctx, o.beforeReplay) }
+	w.CompleteCommand = o.Advisor().Complete
+	if o.BeforeReplay != "" {
+		w.BeforeReplay = func(ctx context.Context) error { return hooks.BeforeReplay(ctx, o.BeforeReplay) }
 	}
 	turn := func(ctx context.Context) { o.auditBlobs(ctx, w.Data, log) }
 	if !o.once {
-		defer auditBeside(ctx, turn)()
+		defer auditor.AuditBeside(ctx, turn)()
 	}
 	res, err := standby.Watch(ctx, w)
 	if o.once && err == nil {
@@ -173,19 +176,19 @@ func runWatch(ctx context.Context, o *watchOptions, out *console) (any, error) {
 	var result any
 	if res.TookOver {
 		result = res
-		log.Info("the new master needs backups", "data", w.Data, "next", o.startBackups())
-		_ = hooks.Follow(ctx, hook.Spec{Name: "after-promote", Operation: "promote", Command: o.afterPromote,
+		log.Info("the new master needs backups", "data", w.Data, "next", startBackups(&o.Common))
+		_ = hooks.Follow(ctx, hook.Spec{Name: "after-promote", Operation: "promote", Command: o.AfterPromote,
 			Result: res.State, Err: err})
 	}
-	if err != nil || !o.once && !o.json {
+	if err != nil || !o.once && !o.JSON {
 		return result, err
 	}
 	if !res.TookOver {
-		return res, out.quietly(res, func(w io.Writer) { printWatch(w, res) })
+		return res, out.Quietly(res, func(w io.Writer) { printWatch(w, res) })
 	}
-	return res, out.report(res, func(w io.Writer) { // also under cron: somebody has to act
+	return res, out.Report(res, func(w io.Writer) { // also under cron: somebody has to act
 		printWatch(w, res)
-		printNext(w, "", o.startBackups())
+		ui.PrintNext(w, "", startBackups(&o.Common))
 	})
 }
 
@@ -194,23 +197,23 @@ func (o *watchOptions) replayOptions() (w standby.WatchOptions, err error) {
 	if o.interval <= 0 {
 		return w, fault.New(fault.Usage, "watch: --interval %s must be greater than 0", o.interval)
 	}
-	if o.blobs != "" && o.noBlobs {
+	if o.Blobs != "" && o.noBlobs {
 		return w, fault.New(fault.Usage, "--blobs and --no-blobs exclude each other")
 	}
-	w = standby.WatchOptions{Once: o.once, Interval: o.interval, Hint: o.db.From.Local(),
-		Blobs:           standby.BlobOptions{Directory: o.blobs, None: o.noBlobs, Grace: o.blobGrace},
+	w = standby.WatchOptions{Once: o.once, Interval: o.interval, Hint: o.DB.From.Local(),
+		Blobs:           standby.BlobOptions{Directory: o.Blobs, None: o.noBlobs, Grace: o.blobGrace},
 		RefuseIfAddress: o.refuseIfAddress, AcceptHandover: o.acceptHandover, Exec: o.exec, Version: version}
-	if !o.limitRate.given {
+	if !o.LimitRate.Given {
 		w.Blobs.Store = w.Hint
 	}
-	w.Data, err = filepath.Abs(o.data)
+	w.Data, err = filepath.Abs(o.Data)
 	return w, err
 }
 
 func printWatch(w io.Writer, r standby.WatchResult) {
 	at := r.State.Applied
 	plain.Fprintf(w, "%s applied; at position %d, transaction %s (%s)\n", fault.Count(r.Increments, "increment"),
-		at.Position, at.LastTID, timeText(at.LastTID.Time()))
+		at.Position, at.LastTID, ui.TimeText(at.LastTID.Time()))
 	if r.TookOver {
 		plain.Fprintf(w, "the master has handed over: this node is the master now, in epoch %d\n", r.State.Epoch())
 	}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"log/slog"
 
-	"zodbrepl/internal/audit"
-	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/health/audit"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/restore/node"
 )
 
@@ -15,12 +15,12 @@ func (o *watchOptions) auditBlobs(ctx context.Context, data string, log *slog.Lo
 	if err != nil || st.Role != node.Standby || st.Blobs == nil || !st.Blobs.Whole {
 		return // the condition of the standby reports that
 	}
-	live := audit.Live{Data: data, Blobs: st.Blobs.Directory, Records: evidence.OfStandby(data), IsStandby: true,
+	live := audit.Live{Data: data, Blobs: st.Blobs.Directory, Records: auditstate.OfStandby(data), IsStandby: true,
 		IsBeside: !o.once, Log: log}
 	if !live.IsDue(ctx) {
 		return
 	}
-	if place, err := o.open(o.from, log); err == nil {
+	if place, err := o.Open(o.From, log); err == nil {
 		defer place.Close()
 		live.Turn(ctx, place, st.Applied.Entry)
 	}

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"net"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/standby"
@@ -14,13 +14,13 @@ import (
 
 // health checks the options of the health endpoint before anything is done.
 func (o *watchOptions) health(ctx context.Context, log *slog.Logger) (*monitor.Health, error) {
-	h := &monitor.Health{MaxLag: o.maxLag, MaxAge: o.maxQuiet, Storage: o.label(),
-		Past: pastReader(ctx, &o.common, nil, log, make(turn, 1)), Search: searchedRepository(&o.common, nil, log)}
+	h := &monitor.Health{MaxLag: o.maxLag, MaxAge: o.maxQuiet, Storage: o.Label(),
+		Past: pastReader(ctx, &o.Common, nil, log, make(turn, 1)), Search: searchedRepository(&o.Common, nil, log)}
 	switch {
 	case h.MaxLag <= 0, h.MaxAge < 0:
 		return nil, fault.New(fault.Usage,
 			"watch: --max-lag must be greater than 0, and --max-quiet must not be negative")
-	case o.http == "":
+	case o.HTTP == "":
 		return h, nil
 	case o.once:
 		return nil, fault.New(fault.Usage,
@@ -34,10 +34,10 @@ func (o *watchOptions) health(ctx context.Context, log *slog.Logger) (*monitor.H
 
 // readers returns the ZEO clients that the options admit, nil without --zeo. The health of the watch counts them.
 func (o *watchOptions) readers(h *monitor.Health, log *slog.Logger) (standby.Readers, error) {
-	if o.zeo == "" {
+	if o.ZEO == "" {
 		return nil, nil
 	}
-	listen, err := o.listenOptions(o.command, log)
+	listen, err := o.ListenOptions(o.Command, log)
 	if err != nil {
 		return nil, err
 	}
@@ -45,22 +45,14 @@ func (o *watchOptions) readers(h *monitor.Health, log *slog.Logger) (standby.Rea
 		return nil, fault.New(fault.Usage,
 			"watch: --zeo and --once exclude each other: with --once, watch does not keep running")
 	}
-	if listen.Network == "tcp" && o.http != "" {
-		if http, err := tcpAddress(o.command, "http", o.http); err != nil || overlap(http, listen.Address) {
+	if listen.Network == "tcp" && o.HTTP != "" {
+		if http, err := app.TcpAddress(o.Command, "http", o.HTTP); err != nil || app.Overlap(http, listen.Address) {
 			return nil, cmp.Or(err, error(fault.New(fault.Usage, "watch: --http and --zeo have the same port").
 				Remedy("give each a port of its own")))
 		}
 	}
-	r := zeo.NewReaders(zeo.ReadersOptions{Data: o.data, Storage: o.zeoStorage, Blobs: o.zeoBlobs, Listen: listen,
+	r := zeo.NewReaders(zeo.ReadersOptions{Data: o.Data, Storage: o.ZEOStorage, Blobs: o.zeoBlobs, Listen: listen,
 		Log: log})
 	h.Clients = r.Clients
 	return r, nil
-}
-
-// overlap reports whether only one server can listen at both addresses.
-func overlap(a, b string) bool {
-	hostA, portA, _ := net.SplitHostPort(a)
-	hostB, portB, _ := net.SplitHostPort(b)
-	all := net.ParseIP(hostA).IsUnspecified() || net.ParseIP(hostB).IsUnspecified()
-	return portA == portB && portA != "0" && (hostA == hostB || all)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/kernel"
 )
 
 func TestAnAbandonedExtensionDoesNotCutOffTheNextOne(t *testing.T) {

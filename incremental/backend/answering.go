@@ -9,7 +9,7 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // Limits end the operations of a place that does not answer. A zero field is no limit.

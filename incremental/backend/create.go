@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // The errors of Place.Create that callers tell apart, with errors.Is.

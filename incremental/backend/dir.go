@@ -14,11 +14,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/dirlimit"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/kernel"
-	"zodbrepl/internal/share"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
+	"zodbrepl/internal/sys/netfs"
 )
 
 // Dir is the Place of a repository in a local directory, often a shared mount. It keeps nothing open, so a mount may
@@ -90,7 +90,7 @@ func (d Dir) explain(err error) error {
 
 // denied gives e its cause, and the usual next step unless the file server explains it.
 func denied(e *fault.Error, cause error, usual string) error {
-	cause = share.Explain(cause)
+	cause = netfs.Explain(cause)
 	return e.Because(cause).Remedy("%s", cmp.Or(fault.NextStep(cause), fault.Text(usual)))
 }
 
@@ -100,7 +100,7 @@ func (d Dir) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 		return nil, err
 	}
 	if path.Ext(name) == ".dat" && path.Base(name) == name { // it grows, and its writer cannot pin it: see share.Pin
-		if f := share.OpenUndelegated(string(d), name); f != nil {
+		if f := netfs.OpenUndelegated(string(d), name); f != nil {
 			return f, nil
 		}
 	}

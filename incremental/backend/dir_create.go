@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
 )
 
 // FileMode is the mode of every file in a repository. The group is that of the repository's directory: an account

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/kernel"
 )
 
 const entryName = "log/00001-0000000042"

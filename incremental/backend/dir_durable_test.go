@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // failing returns a context in which a step fails for every file.

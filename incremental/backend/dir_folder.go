@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 )
 
 // folder is an open directory of the repository: the repository itself, or one in it. Files are reached through it, so

@@ -13,10 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 )
 
 // putChunk is how much Put moves at once.

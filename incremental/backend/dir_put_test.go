@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/kernel"
 )
 
 func mustPut(t *testing.T, d Dir, name, content string) {

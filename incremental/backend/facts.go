@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/durable"
 )
 
 // Facts are what a place tells about one of its files, its disk and its server.

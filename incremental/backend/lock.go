@@ -11,11 +11,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/kernel"
-	"zodbrepl/internal/lockfile"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
+	"zodbrepl/internal/sys/lockfile"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // Lock keeps other runs from changing the same thing until it is closed or its process ends.

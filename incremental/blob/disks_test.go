@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // otherDisk returns an empty directory on another file system than that of t.TempDir.

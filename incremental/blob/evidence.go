@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // Evidence reports whether there is a blob with an oid and a tid. It decides for a record that a storage wrapper has

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/kernel"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
 )
 
 // finish makes a batch durable, gives the blobs their names and yields them. It returns false when the caller or a

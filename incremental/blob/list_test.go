@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // some returns blobs with the oids, all of one transaction.

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 )
 
 // MoveTo moves those blobs of a list that the tree has to another tree, and returns how many. Each is in one of the

@@ -21,12 +21,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/gentle"
-	"zodbrepl/internal/kernel"
-	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
+	"zodbrepl/internal/sys/lowimpact"
 )
 
 // Options says how Put copies.
@@ -307,7 +306,9 @@ func (p *put) copy(ctx context.Context, a *arrival, in io.Reader) error {
 	source, local := in.(*os.File)
 	read := section
 	if local && a.State != Stored { // no list has its hash yet
-		read = func(r io.ReaderAt, from, to int64) io.Reader { return steady.SectionTwice(r, source.Name(), from, to) }
+		read = func(r io.ReaderAt, from, to int64) io.Reader {
+			return streams.ReadSectionTwice(r, source.Name(), from, to)
+		}
 		in = read(source, 0, math.MaxInt64)
 	}
 	if local && p.Link && p.link(source, a.temp) {
@@ -325,7 +326,7 @@ func (p *put) copy(ctx context.Context, a *arrival, in io.Reader) error {
 	if err := p.giveRights(f, p.fileMode()); err != nil {
 		return err
 	}
-	g := gentle.Open(f)
+	g := lowimpact.Open(f)
 	out := g.Writer()
 	if local {
 		fi, err := source.Stat()
@@ -333,14 +334,14 @@ func (p *put) copy(ctx context.Context, a *arrival, in io.Reader) error {
 			return err
 		}
 		if fi.Size() >= large {
-			n := gentle.Clone(f, source, fi.Size())
+			n := lowimpact.Clone(f, source, fi.Size())
 			if n == 0 {
 				if err := f.Truncate(0); err != nil {
 					return err
 				}
 			}
 			// What is hashed is what is stored.
-			in = io.MultiReader(read(g, 0, n), read(gentle.Open(source), n, math.MaxInt64))
+			in = io.MultiReader(read(g, 0, n), read(lowimpact.Open(source), n, math.MaxInt64))
 			out = g.WriterAfter(n)
 		}
 	}

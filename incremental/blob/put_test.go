@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // content returns what the blob of an oid holds; that of oid 2 is empty, and that of oid 3 large.

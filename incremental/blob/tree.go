@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/gentle"
-	"zodbrepl/internal/intact"
+	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/lowimpact"
 )
 
 // Layout says where a tree has its files.
@@ -65,8 +65,8 @@ func (r repositoryStore) OpenBlob(ctx context.Context, id ID) (io.ReadCloser, er
 // content.
 func OpenListed(ctx context.Context, from Source, b Blob) (io.ReadCloser, error) {
 	if store, ok := from.(repositoryStore); ok && b.State == Stored {
-		intact.Choose(ctx, store.repository, Store.Path(b.OID, b.TID),
-			func(one intact.Source) error { return Check(ctx, In(one), b) })
+		streams.ChooseIntact(ctx, store.repository, Store.Path(b.OID, b.TID),
+			func(one streams.IntactSource) error { return Check(ctx, In(one), b) })
 	}
 	return from.OpenBlob(ctx, b.ID)
 }
@@ -204,7 +204,7 @@ func Check(ctx context.Context, from Source, b Blob) error {
 	defer in.Close()
 	content := io.Reader(in)
 	if file, ok := in.(*os.File); ok && b.Size >= large {
-		content = section(gentle.Open(file), 0, math.MaxInt64)
+		content = section(lowimpact.Open(file), 0, math.MaxInt64)
 	}
 	a := arrival{Blob: b}
 	if err := a.hash(ctx, content, io.Discard, func(int64) {}); err != nil {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 
-	"zodbrepl/internal/inflate"
+	"zodbrepl/incremental/internal/inflate"
 	"zodbrepl/internal/streams"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/streams"
 )
 

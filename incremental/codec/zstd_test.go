@@ -13,7 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func ourZstd(r io.Reader) (io.ReadCloser, error) { return Zstd{}.NewReader(r, 0) }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/finding"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/transport"
 )
 

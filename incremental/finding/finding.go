@@ -5,7 +5,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
 )
 
 // Kind is what an examination looks for. A record of a later release may have kinds that this one does not know.

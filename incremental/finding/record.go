@@ -14,10 +14,10 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // dataExt makes the name of the directory of findings from that of a Data.fs.

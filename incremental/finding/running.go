@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // runningExt is that of a finding which an examination stores before it begins, and keeps flock'ed. It counts once

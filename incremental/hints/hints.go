@@ -14,9 +14,8 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/problem"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/text/strictjson"
 )
 
 const maxHint = 1 << 20
@@ -102,14 +101,14 @@ func (h Hint) Lost() filestorage.TID {
 // information. The reason is a value, such as a position, and never a message. "" means that it does not hold any
 // more.
 func (h *Hint) Warn(log *slog.Logger, about, reason, msg string, args ...any) {
-	if isNew := (*problem.Tracker)(&h.Told).IsNewReason(about, reason); reason != "" {
+	if isNew := (*fault.Tracker)(&h.Told).IsNewReason(about, reason); reason != "" {
 		log.Log(context.Background(), levelOf(isNew), msg, args...)
 	}
 }
 
 // WarnOf is Warn for an error, which it logs under "err". nil means that the warning does not hold any more.
 func (h *Hint) WarnOf(log *slog.Logger, about string, err error, msg string, args ...any) {
-	if isNew := (*problem.Tracker)(&h.Told).IsNew(about, problem.Of(err)); err != nil {
+	if isNew := (*fault.Tracker)(&h.Told).IsNew(about, fault.IdentityOf(err)); err != nil {
 		log.Log(context.Background(), levelOf(isNew), msg, append(args, "err", err)...)
 	}
 }
@@ -123,7 +122,7 @@ func levelOf(isNew bool) slog.Level {
 
 // SetReason records that a warning holds for a reason, or with "" that it does not.
 func (h *Hint) SetReason(about, reason string) {
-	(*problem.Tracker)(&h.Told).IsNewReason(about, reason)
+	(*fault.Tracker)(&h.Told).IsNewReason(about, reason)
 }
 
 // liveHint is the hint of a live backup.

@@ -7,7 +7,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // HasSeen reports whether the log had one of these entries as the first or last one of an epoch.

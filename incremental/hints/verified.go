@@ -8,7 +8,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 )
 
 // Verified is what a host remembers of its verifications of a repository. A round reads each increment, then each

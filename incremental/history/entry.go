@@ -13,7 +13,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/internal/text/strictjson"
 )
 
 // An entry is one JSON object. Every entry has one encoding only, so that its hash identifies it and a lost answer

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 var update = flag.Bool("update", false, "write the golden files again")

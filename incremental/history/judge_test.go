@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // The files of testdata/judge hold the cases of the judge. A case is a name, the view, "----", and what the judge

@@ -10,7 +10,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // An entry of MigratedFormat was made from the files of a release that kept no log. Every host makes the same bytes,

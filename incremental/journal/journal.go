@@ -16,7 +16,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/internal/text/strictjson"
 )
 
 // Format is the format of the journals that this program reads and writes.

@@ -14,7 +14,6 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/intact"
 	"zodbrepl/internal/streams"
 )
 
@@ -37,7 +36,7 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 			Remedy("%s", lostListStep(src.String())))
 	}
 	return func(yield func(blob.Blob, error) bool) {
-		intact.Choose(ctx, src, list.File, func(one intact.Source) error { return CheckBlobs(ctx, one, inc) })
+		streams.ChooseIntact(ctx, src, list.File, func(one streams.IntactSource) error { return CheckBlobs(ctx, one, inc) })
 		stored, err := openList(ctx, src, inc.Entry.Entry)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fault.New(fault.Gap, "the blob list %s is missing", fault.Path(src, list.File)).

@@ -14,7 +14,6 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/idlist"
-	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
 )
 
@@ -56,7 +55,7 @@ func (n *BlobNames) Read(ctx context.Context, data *filestorage.File, from, to i
 	n.Judge = data.BlobJudge()
 	check := filestorage.NewChecker(data.Name(), from)
 	check.OnRecord = n.Add
-	in := &streams.Meter{Ctx: ctx, R: steady.SectionTwice(data, data.Name(), from, to)}
+	in := &streams.Meter{Ctx: ctx, R: streams.ReadSectionTwice(data, data.Name(), from, to)}
 	if moved != nil {
 		in.Report = func(int64) { moved() }
 	}

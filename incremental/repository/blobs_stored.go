@@ -11,7 +11,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/idlist"
-	"zodbrepl/internal/intact"
+	"zodbrepl/internal/streams"
 )
 
 // comparedBlobs is how many blobs FindLackingBlobs compares at once.
@@ -47,13 +47,13 @@ func FindLackingBlobs(ctx context.Context, src backend.Source, tree *blob.Tree, 
 		}
 		err := blobstore.Compare(ctx, src, known, func(k blobstore.Expected, err error) {
 			name := blob.Store.Path(k.OID, k.TID)
-			isElsewhere := func(one intact.Source) error {
+			isElsewhere := func(one streams.IntactSource) error {
 				if one.String() == src.String() {
 					return err
 				}
 				return opens(ctx, one, name) // its reader verifies it
 			}
-			if k.State() != blob.Stored || !intact.Choose(ctx, src, name, isElsewhere) {
+			if k.State() != blob.Stored || !streams.ChooseIntact(ctx, src, name, isElsewhere) {
 				found.Add(k.ID)
 				why(k.ID, err)
 			}

@@ -11,7 +11,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // listOf is an increment that names n blobs.

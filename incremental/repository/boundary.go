@@ -6,7 +6,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/streams"
 )
 
 // Boundary is a commit boundary of a Data.fs: its position, the last transaction before it, and the hash of the bytes
@@ -21,7 +21,7 @@ type Boundary struct {
 // Entry. It returns io.ErrUnexpectedEOF when r ends before position.
 func BoundaryOf(r io.ReaderAt, position int64, last filestorage.TID) (b Boundary, err error) {
 	b.Position, b.LastTID = position, last
-	b.EndHash, err = HashEnd(steady.Twice(r, "Data.fs"), position)
+	b.EndHash, err = HashEnd(streams.ReadTwice(r, "Data.fs"), position)
 	return b, err
 }
 

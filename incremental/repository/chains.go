@@ -12,7 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/intact"
+	"zodbrepl/internal/streams"
 )
 
 // Chain is a full and the contiguous deltas after it.
@@ -233,7 +233,7 @@ func (c *Chain) add(ctx context.Context, r *Repository, inc Increment, broken bo
 // opens reports whether an increment can be opened although the listing does not show it: the source has it from
 // another copy, or it was published since.
 func (r *Repository) opens(ctx context.Context, inc Increment) bool {
-	return intact.Choose(ctx, r.src, inc.File, inc.check(ctx)) || opens(ctx, r.src, inc.File) == nil
+	return streams.ChooseIntact(ctx, r.src, inc.File, inc.check(ctx)) || opens(ctx, r.src, inc.File) == nil
 }
 
 func opens(ctx context.Context, src backend.Source, name string) error {

@@ -19,7 +19,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // increment is an increment of those raw bytes, with what an entry says of them and of the stored ones.

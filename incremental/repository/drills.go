@@ -12,9 +12,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/sys/clock"
 )
 
 // Drill is the evidence of a recovery on trial: the file drills/<stamp>.json of the repository that was recovered. It

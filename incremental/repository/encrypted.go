@@ -13,7 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // What shows that a target is encrypted. A place that was opened with a key shows none of them.

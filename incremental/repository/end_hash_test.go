@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func TestEndHashes(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
 )
 
 // A repository may have files of the first release, and hosts of that release may still use it. Package legacy reads

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/codec"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func FuzzParseDat(f *testing.F) {

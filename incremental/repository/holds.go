@@ -7,7 +7,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/dirlimit"
+	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
 )
 

@@ -11,9 +11,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/sys/clock"
 )
 
 // journalSettles is the time after which a write that was read half has arrived.
@@ -37,7 +36,7 @@ func JournalProblems(ctx context.Context, src backend.Source, head history.Ref) 
 	again, err := journalProblems(ctx, src, head)
 	return slices.DeleteFunc(again, func(p Problem) bool {
 		return !slices.ContainsFunc(found, func(f Problem) bool {
-			return f.File == p.File && problem.Of(f.Err) == problem.Of(p.Err)
+			return f.File == p.File && fault.IdentityOf(f.Err) == fault.IdentityOf(p.Err)
 		})
 	}), err
 }

@@ -10,8 +10,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/dirlimit"
 )
 
 // hasSegments reports whether a repository stores its journals in segments. Its writer may have no right to delete, so

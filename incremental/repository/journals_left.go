@@ -13,9 +13,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/continuity/revisions"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/zodb/revisions"
 )
 
 // LeftJournals are those that earlier live backups have left in a place where something else is written next.

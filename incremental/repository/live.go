@@ -5,7 +5,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/lockfile"
+	"zodbrepl/internal/sys/lockfile"
 )
 
 // MarkLive takes the lock by which IsLive knows that a live backup runs. It excludes no other command, so that asking

@@ -14,8 +14,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/dirlimit"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/repo/legacy"
 )
 
 // OpenLog returns the log of the repository in p. It does no I/O.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // IsOfIncrement reports whether a name in a repository is that of an increment's file, published and in use.

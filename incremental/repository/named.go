@@ -19,9 +19,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/text/strictjson"
 )
 
 // The names of a repository are a set of files that only grows:

@@ -9,8 +9,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/dirlimit"
 )
 
 // CheckFreeName returns an error of kind Usage if a name is in force for another transaction than that of tid, which

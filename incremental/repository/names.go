@@ -8,7 +8,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
 )
 
 // HistoryDirs returns the directories that have a history, all but its blobs; "" is the repository itself. The newest

@@ -8,7 +8,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 )
 
 // FirstContent returns the name of a file or directory which shows that a repository is not new, and "" if it is new.

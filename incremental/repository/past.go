@@ -9,7 +9,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
 )
 
 // Past is what the log of a repository holds.

@@ -10,7 +10,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
+	"zodbrepl/internal/repo/layers"
 )
 
 // baseMissing returns the error for a part of the base that a repository does not have.

@@ -13,10 +13,10 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/patch"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/zodb/patch"
 )
 
 // patchMemory is how many bytes of the patches of a stack stay in memory. The others wait in temporary files: a server

@@ -19,7 +19,6 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/intact"
 	"zodbrepl/internal/streams"
 )
 
@@ -123,8 +122,8 @@ func (i Increment) Fetch(ctx context.Context, src backend.Source, jobs int) func
 }
 
 // check returns the test of a copy for the intact file.
-func (i Increment) check(ctx context.Context) func(intact.Source) error {
-	return func(src intact.Source) error {
+func (i Increment) check(ctx context.Context) func(streams.IntactSource) error {
+	return func(src streams.IntactSource) error {
 		if i.Entry != nil {
 			return i.VerifyStored(ctx, src)
 		}
@@ -134,7 +133,7 @@ func (i Increment) check(ctx context.Context) func(intact.Source) error {
 
 func (i Increment) open(ctx context.Context, src backend.Source) (io.ReadCloser, error) {
 	if i.MD5 != "" { // else nothing shows which copy is right
-		intact.Choose(ctx, src, i.File, i.check(ctx))
+		streams.ChooseIntact(ctx, src, i.File, i.check(ctx))
 	}
 	stored, err := src.Open(ctx, i.File)
 	switch {

@@ -14,10 +14,10 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // A lease is a file and no lock, because the reader and the prune may be on different hosts.

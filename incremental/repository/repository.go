@@ -13,9 +13,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/sys/clock"
 )
 
 // Repository is a repository that is read as a whole: its files were listed by Open, its log is read on first use.

@@ -9,7 +9,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // Shares reports whether a Data.fs and the newest chain have a transaction in common, or the repository has none. The

@@ -8,8 +8,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // SourceOf returns the file from which an increment was read, if that was the Data.fs at a resolved path on this host.

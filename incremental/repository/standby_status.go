@@ -12,10 +12,10 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/text/strictjson"
 )
 
 // StandbyStatus is the report of a standby: its boundary and its role. The standby writes it as the file standby/<node

@@ -11,8 +11,8 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // A plan holds only some chains whole. Of an abridged one it knows the moments and the size, which is enough to decide

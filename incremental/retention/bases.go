@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // A chain that begins with a patch needs the whole chain before it. A removal marks the newest entries first, so a

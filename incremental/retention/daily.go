@@ -8,8 +8,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 )
 
 const (

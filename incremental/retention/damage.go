@@ -15,7 +15,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/unrepaired"
+	"zodbrepl/internal/health/damagereport"
 )
 
 // damage is what commands have found, and nobody has repaired or given up.
@@ -33,7 +33,7 @@ func findDamage(ctx context.Context, src backend.Source, past *repository.Past, 
 	if o.IgnoreDamage {
 		return d, nil
 	}
-	site := unrepaired.Site{Repository: src, Data: o.Data, Standbys: standbys}
+	site := damagereport.Site{Repository: src, Data: o.Data, Standbys: standbys}
 	if o.Local != "" {
 		site.Repository = o.Local
 	}
@@ -52,10 +52,10 @@ func findDamage(ctx context.Context, src backend.Source, past *repository.Past, 
 		// A damaged copy may need the files of this one. Two damaged ones must not wait for each other for ever,
 		// so Options.Veto decides by the files.
 		if d.ofRepository {
-			more = slices.DeleteFunc(more, unrepaired.IsOfCopy)
+			more = slices.DeleteFunc(more, damagereport.IsOfCopy)
 		}
 		found = slices.DeleteFunc(found, func(f finding.Finding) bool { // the master has the records themselves
-			return f.Kind == unrepaired.DamagedElsewhere && f.Epoch == hints.Own(ctx, o.Origin).Log.Head.Epoch
+			return f.Kind == damagereport.DamagedElsewhere && f.Epoch == hints.Own(ctx, o.Origin).Log.Head.Epoch
 		})
 		found = append(found, more...)
 	}

@@ -7,7 +7,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/heal"
+	"zodbrepl/internal/health/heal"
 )
 
 // unprovenHeirs returns, for each chain that loses increments in some round, the next full backup that stays. It may

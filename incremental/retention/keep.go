@@ -13,7 +13,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/units"
 )
 
 // Keep says which moments of a repository stay, in the words and the meaning of restic. Each increment is a moment.

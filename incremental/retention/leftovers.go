@@ -15,10 +15,10 @@ import (
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/dirlimit"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
 )
 
 // orphans are the increments of a chain that cannot be recovered, because others have removed a part before them, such

@@ -14,8 +14,8 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
 )
 

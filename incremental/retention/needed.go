@@ -14,9 +14,9 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
 )
 

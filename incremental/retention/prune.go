@@ -13,10 +13,10 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/sys/clock"
 )
 
 // Options say what stays in a repository.

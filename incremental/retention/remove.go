@@ -16,10 +16,10 @@ import (
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // removal removes entries of a log with all that belongs to them. A crash leaves, at the point:

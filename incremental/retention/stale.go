@@ -10,7 +10,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/stale"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // A promotion may leave transactions of the old master in a repository. They can be recovered only with the chain that
@@ -40,8 +40,8 @@ func findForks(ctx context.Context, repo *repository.Repository, past *repositor
 		if f.chain == "" || past.Listing.Removed(zero.Previous.Name) {
 			continue
 		}
-		if f.file = stale.Increment(repo, past, zero.Entry); f.file == "" {
-			f.file, err = stale.Journal(ctx, repo.Source(), zero.Entry)
+		if f.file = catalog.StaleIncrement(repo, past, zero.Entry); f.file == "" {
+			f.file, err = catalog.StaleJournal(ctx, repo.Source(), zero.Entry)
 		}
 		if err != nil {
 			return nil, fault.New(nil, "cannot determine whether the promotion of %s has left transactions",

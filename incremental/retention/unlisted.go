@@ -7,8 +7,8 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // checkDats returns the error of a .dat that could not be read: it may list recovery points that no entry has.

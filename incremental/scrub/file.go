@@ -13,12 +13,12 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/gentle"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/lowimpact"
 )
 
 // Chains returns the chains of a repository, the oldest first, whether their files are there or not. The newest one
@@ -97,7 +97,7 @@ func File(ctx context.Context, o FileOptions) (res Result, err error) {
 	if res.file, err = durable.Open(o.Path, os.O_RDONLY, 0); err != nil {
 		return res, err
 	}
-	o.Data, o.Name, o.End = crashpoint.Wrap[filestorage.Reader](ctx, gentle.Open(res.file)), o.Path, o.Applied.Position
+	o.Data, o.Name, o.End = crashpoint.Wrap[filestorage.Reader](ctx, lowimpact.Open(res.file)), o.Path, o.Applied.Position
 	if o.MaxTime > 0 {
 		now, _ := clock.Now() // without it, a round in turns clears no finding
 		o.turn = readTurn(o.Path, now.UTC().Truncate(time.Second), o.MaxTime)

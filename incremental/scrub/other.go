@@ -12,10 +12,10 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // Damage destroys transactions, and never makes one: a whole transaction has its position and its tid in each of its

@@ -12,7 +12,7 @@ import (
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // CompareRecords compares a Data.fs that was packed since with a chain of the file before the pack: each record with

@@ -9,7 +9,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/units"
 )
 
 // The most ranges that a Report lists, and the most tids and oids that a Range does.

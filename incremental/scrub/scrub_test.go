@@ -21,9 +21,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/restoretest"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // turnExt makes the name of the file with the progress of a round from that of a Data.fs.

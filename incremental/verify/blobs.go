@@ -17,8 +17,8 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 const (

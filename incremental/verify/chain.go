@@ -10,7 +10,7 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/heal"
+	"zodbrepl/internal/health/heal"
 	"zodbrepl/internal/streams"
 )
 

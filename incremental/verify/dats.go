@@ -8,7 +8,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/heal"
+	"zodbrepl/internal/health/heal"
 )
 
 // warnOfDat reports a .dat that was incomplete before its chain was read, unless a shipment has completed it since.

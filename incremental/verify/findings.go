@@ -10,7 +10,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
-	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/health/auditstate"
 )
 
 // found has the first damage that a verification has found in each of its subjects.
@@ -23,7 +23,7 @@ type found struct {
 	// incomplete is true if a part of the repository has a fault or could not be read.
 	incomplete bool
 
-	changes, noted evidence.Changes // of entries: those that were found, and those that the repository knew of
+	changes, noted auditstate.Changes // of entries: those that were found, and those that the repository knew of
 }
 
 // openFindings reads the record of findings before the verification begins. It returns nil if none is kept.
@@ -49,7 +49,7 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 		depth = finding.Broad
 	}
 	if noted := v.found.noted; v.Local != "" {
-		added := slices.DeleteFunc(v.found.changes, func(c evidence.Change) bool { return slices.Contains(noted, c) })
+		added := slices.DeleteFunc(v.found.changes, func(c auditstate.Change) bool { return slices.Contains(noted, c) })
 		if err := slices.Concat(noted, added).Replace(ctx, v.Local, noted); err != nil {
 			v.Log.Warn("cannot record which entries have changed, so other hosts do not see that", "err", err)
 		}

@@ -12,7 +12,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/heal"
+	"zodbrepl/internal/health/heal"
 )
 
 // sealedWarning is in the result for a repository whose key decrypts only entries and lists.

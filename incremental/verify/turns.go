@@ -11,8 +11,8 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 )
 
 // turn is the part of a round that a run reads.

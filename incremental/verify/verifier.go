@@ -11,9 +11,9 @@ import (
 
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/layers"
 )
 
 // verifier is the state of one verification, with the faults so far.

@@ -16,11 +16,11 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/heal"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/durable"
 )
 
 // maxJobs is the maximum number of pieces that a verification decodes in parallel. It bounds the memory: each piece
@@ -291,11 +291,11 @@ func (v *verifier) outside(ctx context.Context, part *catalog.Catalog) {
 
 // compareEnds checks the entries whose hash no other one has, as far as this host or the repository knows it.
 func (v *verifier) compareEnds(ctx context.Context) (err error) {
-	known, f := evidence.Ends{}, &v.found
+	known, f := auditstate.Ends{}, &v.found
 	if v.Local != "" {
-		known = evidence.OfOwn(v.Local).Ends(ctx)
+		known = auditstate.OfOwn(v.Local).Ends(ctx)
 	}
-	if f.noted, err = evidence.ReadChanges(ctx, v.repo.Source()); err == nil {
+	if f.noted, err = auditstate.ReadChanges(ctx, v.repo.Source()); err == nil {
 		_, f.changes = known.With(f.noted).Compare(ctx, v.repo.Log(), v.past)
 		v.problems(f.changes.Problems(v.repo.Source()))
 		v.problems(f.noted.Unsettled(ctx, v.repo.Source(), v.past.Listing, f.changes))

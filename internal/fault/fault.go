@@ -13,7 +13,7 @@ import (
 	"strings"
 	"syscall"
 
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/plain"
 )
 
 // The kinds. Match them with errors.Is; ExitCode maps them to the process's exit code.

@@ -6,8 +6,8 @@ import (
 	"io"
 	"time"
 
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/plain"
 )
 
 // repeatAfter is when cron mails a lasting problem again. A daily run is never so early.
@@ -44,7 +44,7 @@ func (n *Notifier) End(ctx context.Context, err error, stderr io.Writer, format 
 			shown = n.lasting(ctx, err)
 		}
 		if shown != nil {
-			if text := format(shown); !n.isMailed(report{anError, problem.Of(shown), text}) {
+			if text := format(shown); !n.isMailed(report{anError, fault.IdentityOf(shown), text}) {
 				fmt.Fprint(stderr, text)
 			}
 		}

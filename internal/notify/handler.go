@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/fault"
 )
 
 // maxWarnings is the number of warnings of a run that are kept for a notification.
@@ -45,7 +45,7 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelWarn || !h.n.Cron && !h.n.Enabled() {
 		return h.Handler.Handle(ctx, r)
 	}
-	id, severity := problem.OfRecord(r, h.attrs...), anError
+	id, severity := fault.IdentityOfRecord(r, h.attrs...), anError
 	if r.Level < slog.LevelError {
 		severity = aWarning
 		h.n.collect(report{severity, id, strings.TrimSpace(h.format(ctx, r, withoutHead))})

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/problem"
 )
 
 // LookEvery is how often a Lookout pings. A service checks its health at least so often.
@@ -24,7 +23,7 @@ const LookEvery = time.Minute
 type Lookout struct {
 	n                *Notifier
 	pinged, reported time.Time
-	last             problem.Tracker
+	last             fault.Tracker
 }
 
 // Lookout returns a new Lookout.
@@ -56,7 +55,7 @@ func (l *Lookout) Report(ctx context.Context, err error) {
 // repeats a notification that has failed, only once in LookEvery.
 func (l *Lookout) ReportChange(ctx context.Context, err error) {
 	isOver := err == nil && l.last.Has(l.n.Operation)
-	if l.last.IsNew(l.n.Operation, problem.Of(err)) || isOver || time.Since(l.reported) >= LookEvery {
+	if l.last.IsNew(l.n.Operation, fault.IdentityOf(err)) || isOver || time.Since(l.reported) >= LookEvery {
 		l.reported = time.Now()
 		l.Report(ctx, err)
 	}

@@ -25,10 +25,10 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/hook"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/notify/hook"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/text/plain"
 )
 
 // Config says whom a command notifies about one database.

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/hook"
+	"zodbrepl/internal/notify/hook"
 )
 
 // site is a database with its record, and a server that gets its notifications.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/hook"
+	"zodbrepl/internal/notify/hook"
 )
 
 // The signals of a ping, other than an exit code.

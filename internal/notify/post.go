@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 )
 
 // CheckURL checks the URL of a webhook or a ping. Its error does not contain the text, which is a secret.

@@ -9,12 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/hook"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/notify/hook"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/text/plain"
 )
 
 // Notification is the JSON document that a webhook and a command of the operator get.
@@ -52,7 +51,7 @@ func (w news) problems() []report {
 	if err == nil {
 		return w.warnings
 	}
-	return append(slices.Clip(w.warnings), report{anError, problem.Of(err), err.Error()})
+	return append(slices.Clip(w.warnings), report{anError, fault.IdentityOf(err), err.Error()})
 }
 
 // event returns what is to be reported after the reports in the record, "" for nothing.

@@ -8,9 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/sys/clock"
 )
 
 // record has the problems of a database that were reported and may still last, each with the time of its report. It is
@@ -40,7 +39,7 @@ const maxRecord = 1000 // keys
 // report is a problem as it is reported.
 type report struct {
 	severity string
-	id       problem.ID
+	id       fault.Identity
 	text     string
 }
 

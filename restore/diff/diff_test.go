@@ -15,7 +15,7 @@ import (
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/restoretest"

@@ -20,12 +20,11 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/text/strictjson"
 )
 
 // A file Data.fs.diverged-<tid> keeps the bytes that one node alone has behind the last common transaction, so that an
@@ -160,7 +159,7 @@ func (c cutReader) ReadAt(p []byte, pos int64) (int, error) {
 // the same bytes, and takes another name otherwise. A crash leaves a temporary file, which the next run overwrites, or
 // the complete file. The caller fills d except for EndHash, Before, Bytes and SHA256. Data.fs is never changed.
 func KeepDiverged(ctx context.Context, f *filestorage.File, d Diverged, size int64) (path string, err error) {
-	if d.EndHash, err = repository.HashEnd(steady.Twice(f, f.Name()), d.Position); err != nil {
+	if d.EndHash, err = repository.HashEnd(streams.ReadTwice(f, f.Name()), d.Position); err != nil {
 		return "", err
 	}
 	d.Before = min(d.Position, repository.EndHashSpan)

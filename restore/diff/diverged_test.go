@@ -10,7 +10,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/readtest"
+	"zodbrepl/internal/testing/readtest"
 	"zodbrepl/restore/diff"
 )
 

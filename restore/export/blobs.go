@@ -9,8 +9,8 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeline"
 )
 
 // namedBlobs is how many missing blobs are logged one by one.

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/graph"
-	"zodbrepl/internal/pickle"
+	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/zodb/pickle"
 )
 
 // Cut says what to set after the import of an export with CutParents.

@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/graph"
+	"zodbrepl/internal/browse/graph"
 )
 
 // describe fills in what the result says about the object and its moment.

@@ -9,9 +9,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/graph"
-	"zodbrepl/internal/timeline"
 	"zodbrepl/restore"
 )
 

@@ -22,9 +22,9 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/restoretest"
 )
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"path"
 
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/graph"
-	"zodbrepl/internal/timeline"
 )
 
 // ErrNotFound is matched by the error about an object that no moment of the search has.

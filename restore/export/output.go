@@ -11,10 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/space"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 )
 
 // checkOutput refuses an output that cannot be written, or that would replace anything but an export.
@@ -75,7 +74,7 @@ func (e *exporter) write(ctx context.Context, p *plan, b *blobs) (err error) {
 	if err := e.checkOutput(); err != nil { // the search may have taken long
 		return err
 	}
-	if err := space.Require(filepath.Dir(e.Output), e.res.Size, "the export"); err != nil {
+	if err := durable.RequireSpace(filepath.Dir(e.Output), e.res.Size, "the export"); err != nil {
 		return fault.New(nil, "").Because(err).Remedy("give a file in a directory with more free space with -o")
 	}
 	temp := e.Output + durable.TempSuffix

@@ -9,9 +9,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/graph"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/units"
 )
 
 // plan is the contents of an export. It takes about 24 bytes for each object.

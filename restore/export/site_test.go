@@ -13,7 +13,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/graph/graphtest"
+	"zodbrepl/internal/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/timeline"
 )
 
 // A .zexp file (ZODB: ExportImport.py) has the records between a magic and an end mark. Numbers are big-endian.

@@ -15,8 +15,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )
 

@@ -11,10 +11,9 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/node"
 )
 
@@ -117,7 +116,7 @@ func (h *handover) stillMaster(ctx context.Context) error {
 // await returns nil when the offer was taken. On timeout or cancellation it withdraws the offer; its error then
 // reports that this node is the master as before, or that this is not known.
 func (h *handover) await(ctx context.Context) error {
-	var logged problem.Tracker
+	var logged fault.Tracker
 	for deadline := time.Now().Add(h.Wait); ; {
 		r, err := h.outcome(ctx)
 		switch {
@@ -127,7 +126,7 @@ func (h *handover) await(ctx context.Context) error {
 			return h.withdraw(ctx, h.notTaken("stopped before the standby has taken over"))
 		case !time.Now().Before(deadline):
 			return h.withdraw(ctx, h.notTaken(fmt.Sprintf("the standby has not taken over within %v", h.Wait)))
-		case err != nil && logged.IsNew("outcome", problem.Of(err)):
+		case err != nil && logged.IsNew("outcome", fault.IdentityOf(err)):
 			h.Log.Warn("cannot determine the outcome of the offer; retrying", "target", h.Place, "err", err)
 		}
 		if err == nil {

@@ -6,7 +6,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // AlwaysMissing returns a test for those of some missing objects that the oldest full backup of a repository refers

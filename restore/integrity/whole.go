@@ -16,7 +16,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // FindWhole sets in each problem the newest recovery point of a repository at which the object exists, can be

@@ -10,7 +10,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 )
 
 // A clock that was ahead leaves times of the future. ZODB never goes back: after a day that a clock was ahead, every

@@ -10,8 +10,8 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/restore/node"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
 )
 

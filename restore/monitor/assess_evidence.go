@@ -6,9 +6,9 @@ import (
 
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/triage"
 )
 
 // assessEvidence judges this host's records about a copy.
@@ -17,7 +17,7 @@ func (a *assessment) assessEvidence(c Copy) {
 	if e == nil {
 		return
 	}
-	if i := slices.IndexFunc(e.healings, evidence.Healing.IsLoss); i >= 0 && e.healings[i].Lost != "" {
+	if i := slices.IndexFunc(e.healings, auditstate.Healing.IsLoss); i >= 0 && e.healings[i].Lost != "" {
 		a.Add(triage.RepeatedDamage(e.healingsPath), c.Where, "%s has lost backups of the chain %s that no prune "+
 			"has removed, and no other copy has them", c.Where, e.healings[i].Lost)
 	} else if i >= 0 && e.isOwn {

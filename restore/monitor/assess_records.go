@@ -9,7 +9,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
 	"zodbrepl/restore/node"
 )
 

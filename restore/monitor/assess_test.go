@@ -12,7 +12,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/dirlimit"
+	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/restore/node"
 )
 

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/triage"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/internal/page"
 	"zodbrepl/restore/node"
 )

@@ -13,11 +13,11 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/origin"
-	"zodbrepl/internal/patching"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/patchstate"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/restore/node"
 )
 
@@ -160,8 +160,8 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			if repo = sight; sight.Known && p.Local != "" { // else it may not answer
 				s.readRuns(ctx, p, hints.Remembered...)
 				s.readLive(backend.Dir(p.Local))
-				s.LastPack = patching.LastPack(ctx, backend.Dir(p.Local))
-				s.wantsPatches = patching.IsWanted(ctx, backend.Dir(p.Local))
+				s.LastPack = patchstate.LastPack(ctx, backend.Dir(p.Local))
+				s.wantsPatches = patchstate.IsWanted(ctx, backend.Dir(p.Local))
 			}
 			if s.Role == roleNone && st.Epoch() > 0 { // it has no state, but its log knows it
 				s.Role, s.Lineage, s.Epoch = roleMaster, st.Lineage, st.Epoch()
@@ -236,7 +236,7 @@ func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own histo
 			if v.Node.ID, v.Node.Kind = at.Node, at.Kind; st.Node != "" && at.Node != st.Node {
 				v.Node.Role = history.Standby // as ship does: another host has written what is there last
 			}
-			v.Origin, err = origin.Source{Repository: repo, Log: from, Line: line, Data: s.Data,
+			v.Origin, err = continuity.Origin{Repository: repo, Log: from, Line: line, Data: s.Data,
 				Hint: hints.OfTarget(ctx, repo, target.String())}.Of(ctx, log, v.Log)
 		}
 		if err != nil {
@@ -250,7 +250,7 @@ func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own histo
 			return v.Log, condition{}
 		}
 	}
-	if err := evidence.ChangeBehind(ctx, d, target, repo); err != nil {
+	if err := auditstate.ChangeBehind(ctx, d, target, repo); err != nil {
 		return v.Log, conditionOf(err)
 	}
 	return v.Log, s.explain(ctx, target, log, d, st)
@@ -275,7 +275,7 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 	}
 	if s.wantsPatches && s.PatchObstacle == "" {
 		isMaster := func(a repository.StandbyStatus) bool { return a.Host == host && a.Data == s.Data }
-		s.PatchObstacle = patching.Obstacle(place, statuses, problems, isMaster)
+		s.PatchObstacle = patchstate.Obstacle(place, statuses, problems, isMaster)
 	}
 	for _, p := range problems {
 		c := Copy{Where: fault.Path(place, p.File), Standby: true, Unknown: true}

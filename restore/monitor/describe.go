@@ -8,7 +8,7 @@ import (
 
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/units"
 )
 
 // Describe says how much of a master's Data.fs a copy has, or how much of it a standby has applied. since is

@@ -17,9 +17,9 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )

@@ -6,15 +6,15 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/sys/clock"
 )
 
 // examinations are this host's records about a copy.
 type examinations struct {
-	present, intact evidence.Record
-	healings        []evidence.Healing
+	present, intact auditstate.Record
+	healings        []auditstate.Healing
 	healingsPath    string
 	isOwn           bool // the copy is the repository
 }
@@ -36,12 +36,12 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 		if c.Standby {
 			continue
 		}
-		of := evidence.Of{Repository: backend.Dir(places[0].Local), Copy: c.Where}
-		e := &examinations{present: of.Read(ctx, evidence.Present), intact: of.Read(ctx, evidence.Intact),
+		of := auditstate.Of{Repository: backend.Dir(places[0].Local), Copy: c.Where}
+		e := &examinations{present: of.Read(ctx, auditstate.Present), intact: of.Read(ctx, auditstate.Intact),
 			healings: of.Healings(ctx, now), healingsPath: of.HealingsPath(), isOwn: i == 0}
 		c.examined = e
 		c.IsUnrecorded = e.isOwn && s.Data != "" && !s.isStandby() &&
-			evidence.Used{Data: s.Data}.Lacks(of.Repository, !e.present.Tried.IsZero())
+			auditstate.Used{Data: s.Data}.Lacks(of.Repository, !e.present.Tried.IsZero())
 		c.Complete = e.present.Since.UTC()
 		switch since := e.intact.Since.UTC(); {
 		case i == 0, !since.After(c.Verified): // measure has read the hints of a local repository
@@ -59,7 +59,7 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 // explainEmptied keeps a person from beginning a new history in a repository that has had one.
 func (s *Status) explainEmptied(c *Copy, places []Place) {
 	own := backend.Dir(places[0].Local)
-	if own == "" || s.Data == "" || !(evidence.Used{Data: s.Data}).Had(evidence.OfOwn(own)) {
+	if own == "" || s.Data == "" || !(auditstate.Used{Data: s.Data}).Had(auditstate.OfOwn(own)) {
 		return
 	}
 	backup := fault.Run("backup")

@@ -11,7 +11,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/evidence"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 )
@@ -27,23 +27,23 @@ func TestEvidenceOfAFailureOrOfRepeatedDamageIsAWarning(t *testing.T) {
 	p, ctx := restoretest.Following(t), t.Context()
 	check := func() monitor.Verdict { _, v := checkMaster(t, p, 0); return v }
 	for _, where := range []string{p.Repo.String(), p.Shipped.String()} {
-		of := evidence.Of{Repository: p.Repo, Copy: where}
-		for depth, command := range map[evidence.Depth]string{evidence.Present: "ship", evidence.Intact: "verify"} {
-			require.NoError(t, of.Write(ctx, depth, evidence.Record{Failure: "I/O error"}))
+		of := auditstate.Of{Repository: p.Repo, Copy: where}
+		for depth, command := range map[auditstate.Depth]string{auditstate.Present: "ship", auditstate.Intact: "verify"} {
+			require.NoError(t, of.Write(ctx, depth, auditstate.Record{Failure: "I/O error"}))
 			requireWarning(t, check(), "^"+where+": .* has failed: I/O error run zodbrepl "+command)
-			require.NoError(t, of.Write(ctx, depth, evidence.Record{}))
+			require.NoError(t, of.Write(ctx, depth, auditstate.Record{}))
 		}
 		for _, at := range []time.Time{time.Now().AddDate(0, 0, -3), time.Now()} {
 			require.Empty(t, check().Findings)
-			_, err := of.AddHealing(ctx, evidence.Healing{At: at, Files: 1, First: "a.fsz"}, at)
+			_, err := of.AddHealing(ctx, auditstate.Healing{At: at, Files: 1, First: "a.fsz"}, at)
 			require.NoError(t, err)
 		}
 		requireWarning(t, check(), "^"+where+" has repeated damage.* rm "+of.HealingsPath()+"$")
 		require.NoError(t, os.Remove(of.HealingsPath()))
 	}
 
-	own := evidence.Of{Repository: p.Repo, Copy: p.Repo.String()}
-	require.NoError(t, own.Write(ctx, evidence.Present, evidence.Record{Failure: "I/O error"}))
+	own := auditstate.Of{Repository: p.Repo, Copy: p.Repo.String()}
+	require.NoError(t, own.Write(ctx, auditstate.Present, auditstate.Record{Failure: "I/O error"}))
 	s, err := readStatus(t, monitor.StatusOptions{Places: []monitor.Place{{Source: p.Repo, Local: string(p.Repo)}}})
 	require.NoError(t, err)
 	requireWarning(t, s.Check(monitor.Limits{}, time.Now()), "run zodbrepl backup -v,")
@@ -62,10 +62,10 @@ func TestEvidenceIsShownAndJudgedByItsAge(t *testing.T) {
 
 	now := time.Now().Add(100 * day).UTC().Truncate(time.Second)
 	t.Setenv("ZODBREPL_NOW", now.Format(time.RFC3339))
-	type record = evidence.Record
+	type record = auditstate.Record
 	recent, old := now.Add(-2*day), now.Add(-60*day)
-	good, target := record{Since: recent}, evidence.Of{Repository: p.Repo, Copy: p.Shipped.String()}
-	require.NoError(t, evidence.Of{Repository: p.Repo, Copy: p.Repo.String()}.Write(ctx, evidence.Present, good))
+	good, target := record{Since: recent}, auditstate.Of{Repository: p.Repo, Copy: p.Shipped.String()}
+	require.NoError(t, auditstate.Of{Repository: p.Repo, Copy: p.Repo.String()}.Write(ctx, auditstate.Present, good))
 	_, err = verify.Repository(ctx, p.Repo, verify.Options{Local: p.Repo, MaxTime: time.Hour})
 	require.NoError(t, err)
 	for name, c := range map[string]struct {
@@ -80,17 +80,17 @@ func TestEvidenceIsShownAndJudgedByItsAge(t *testing.T) {
 		"verified long ago": {good, record{Since: old, Tried: old}, "; verified", "verified since", false},
 		"writer.key": {good, record{Since: recent, IsPartial: true},
 			"ago; read 2 days ago except deltas", "", true},
-		"an audit is running": {record{Round: evidence.Round{Began: now}}, good, "no audit has passed yet", "", true},
-		"an audit never ends": {record{Since: old, Tried: now, Round: evidence.Round{Began: old}}, good,
+		"an audit is running": {record{Round: auditstate.Round{Began: now}}, good, "no audit has passed yet", "", true},
+		"an audit never ends": {record{Since: old, Tried: now, Round: auditstate.Round{Began: old}}, good,
 			"found complete", "complete since", false},
 		"a finding was accepted": {record{Since: old, Tried: now, Reported: "x"}, good, "found complete", "", true},
-		"a long round advances": {good, record{Tried: recent, Round: evidence.Round{Began: old}},
+		"a long round advances": {good, record{Tried: recent, Round: auditstate.Round{Began: old}},
 			"verification: never; verify continues", "", false},
 		"a long round has ended": {good, record{Since: old, Tried: recent}, "; verified", "", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.NoError(t, target.Write(ctx, evidence.Present, c.present))
-			require.NoError(t, target.Write(ctx, evidence.Intact, c.intact))
+			require.NoError(t, target.Write(ctx, auditstate.Present, c.present))
+			require.NoError(t, target.Write(ctx, auditstate.Intact, c.intact))
 			s, _ := checkMaster(t, p, 0)
 			require.Empty(t, s.Check(monitor.Limits{Verified: day}, now).Findings, "that limit judges no target")
 			v := s.Check(limits, now)

@@ -13,8 +13,8 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
-	"zodbrepl/internal/unrepaired"
+	"zodbrepl/internal/health/damagereport"
+	"zodbrepl/internal/health/triage"
 	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 )
@@ -42,7 +42,7 @@ func (s *Status) readRecords(ctx context.Context, c *Copy, p Place, isOwn bool) 
 	}
 	record.For(s.master())
 	s.addFindings(record, p.Source.String(), func(f finding.Finding) bool {
-		return isOwn && !unrepaired.IsForwarded(f) || !f.Kind.IsOfNode()
+		return isOwn && !damagereport.IsForwarded(f) || !f.Kind.IsOfNode()
 	})
 	_, c.BlobsOut = record.Get(finding.BlobsLeftOut)
 	if f, ok := record.Get(finding.UnsavedBlobs); ok && isOwn && c.Problem == "" {

@@ -9,8 +9,8 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
 )
 

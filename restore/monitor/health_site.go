@@ -8,7 +8,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
 )
 
 // lateFrom is the lag from which on it is remembered: a picture of a day shows no shorter one.

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/internal/legacy"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/triage"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/internal/page"
 	"zodbrepl/restore/node"
 )

@@ -16,10 +16,10 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/lockfile"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/triage"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/sys/lockfile"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
 )
 

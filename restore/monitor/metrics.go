@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/hints"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/node"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/internal/page"
 	"zodbrepl/restore/node"
 )

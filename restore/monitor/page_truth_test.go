@@ -16,8 +16,8 @@ import (
 
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"

@@ -10,8 +10,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/sys/durable"
 )
 
 // checkBlobs finds out whether the blob directory can be used, and on a master how large it is.

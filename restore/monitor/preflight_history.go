@@ -12,9 +12,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/origin"
-	"zodbrepl/internal/triage"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )
@@ -95,7 +95,7 @@ func (p *preflight) otherMaster(ctx context.Context, s Status) error {
 		if i == 0 || c.Standby || s.Copies[0].unlogged != noBackupYet || p.Shares == nil {
 			continue
 		}
-		if _, err := p.Shares(ctx, c.Where); errors.Is(err, origin.ErrOtherMaster) {
+		if _, err := p.Shares(ctx, c.Where); errors.Is(err, continuity.ErrOtherMaster) {
 			return err
 		}
 	}

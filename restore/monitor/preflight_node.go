@@ -18,10 +18,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )
 
@@ -95,7 +95,7 @@ func (p *preflight) checkAccount(v *triage.List) {
 		for _, path := range []string{filepath.Dir(p.Data), p.Data, p.Data + ".lock", node.StatePath(p.Data)} {
 			checkWritable(v, path)
 		}
-	} else if p.Repository != "" && !(evidence.Used{Data: p.Data}).CanRecord(backend.Dir(p.Repository)) {
+	} else if p.Repository != "" && !(auditstate.Used{Data: p.Data}).CanRecord(backend.Dir(p.Repository)) {
 		v.Note(OK, "", "%s: %s", unrecorded, unrecordedNext)
 	}
 }

@@ -17,11 +17,11 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/share"
-	"zodbrepl/internal/triage"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/netfs"
+	"zodbrepl/internal/text/units"
 )
 
 // maxSkew is how far the clocks of two hosts may be apart.
@@ -49,7 +49,7 @@ func (p *preflight) checkSite(ctx context.Context, v *triage.List, s *site) {
 	if denial := err; onlyFollowed && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)) {
 		if _, err = place.List(ctx, ""); err == nil {
 			s.works = true
-			if isWritten && errors.Is(denial, share.ErrOtherUser) {
+			if isWritten && errors.Is(denial, netfs.ErrOtherUser) {
 				v.Add(triage.Failure.Early().With(fault.NextStep(denial)), "", "%s", denial)
 			}
 			v.Note(OK, "", "%s is read-only for this account: the master cannot see the status of this standby", place)

@@ -15,7 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/layers"
+	"zodbrepl/internal/repo/layers"
 )
 
 // recalled is a bucket during one reading of the status. Requests cost money there, and check runs every minute. So it

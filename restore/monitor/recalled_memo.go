@@ -14,10 +14,10 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/layers"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/text/strictjson"
 	"zodbrepl/restore/node"
 )
 

@@ -13,7 +13,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"

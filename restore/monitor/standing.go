@@ -7,7 +7,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
 )
 

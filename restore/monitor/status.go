@@ -14,9 +14,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/patching"
+	"zodbrepl/internal/repo/patchstate"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
@@ -75,7 +75,7 @@ type Status struct {
 	// Live tells whether a live backup of this master is running; nil: it is not known.
 	Live *bool `json:"live_backup_running,omitempty"`
 	// LastPack is the last one that this master has backed up; nil: none is recorded.
-	LastPack *patching.Pack `json:"last_pack,omitempty"`
+	LastPack *patchstate.Pack `json:"last_pack,omitempty"`
 	// PatchObstacle is the standby for which the next pack would get no patch, in spite of an opt-in.
 	PatchObstacle string `json:"patch_obstacle,omitempty"`
 	// Findings are the faults that commands have recorded. Unread has the reasons why the list may be incomplete.

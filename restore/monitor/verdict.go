@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
 )
 
 // Level is a state in the convention of monitoring plug-ins. Its value is their exit code.

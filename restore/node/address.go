@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // Resolver returns the addresses of a name, as net.Resolver.LookupNetIP does. Tests put another into the context: see

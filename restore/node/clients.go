@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 )
 
 // Clients are the ZEO clients that read a standby, and what all have done since its watch began. The watch writes them

@@ -8,8 +8,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/legacy"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/text/strictjson"
 )
 
 // decode decodes the state of the Data.fs at the path data, also one of the first release.

@@ -7,8 +7,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 )
 
 // PromotionUnderWay reports whether a promotion of the Data.fs at the path data waits for its lock, or holds it.

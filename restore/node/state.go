@@ -15,10 +15,10 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/nodename"
-	"zodbrepl/internal/strictjson"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/text/strictjson"
 )
 
 // Role is the part of a host for one Data.fs.

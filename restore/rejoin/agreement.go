@@ -12,8 +12,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
 )

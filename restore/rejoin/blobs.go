@@ -6,8 +6,8 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"

@@ -10,8 +10,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"

@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"time"
 
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/diff"
 )
 

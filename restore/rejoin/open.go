@@ -7,8 +7,8 @@ import (
 	"os"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )

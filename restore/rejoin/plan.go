@@ -13,7 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/streams"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
 )
@@ -267,7 +267,7 @@ func (r *rejoin) findCommon(ctx context.Context) (own int64, err error) {
 		err = r.merge(ctx)
 	}
 	if err == nil && res.Common.EndHash == (history.Hash{}) {
-		res.Common.EndHash, err = repository.HashEnd(steady.Twice(r.file, r.file.Name()), res.Common.Position)
+		res.Common.EndHash, err = repository.HashEnd(streams.ReadTwice(r.file, r.file.Name()), res.Common.Position)
 	}
 	if err != nil {
 		return 0, err

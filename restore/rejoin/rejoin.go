@@ -15,9 +15,9 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
 )

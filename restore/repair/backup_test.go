@@ -11,7 +11,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/export"

@@ -12,8 +12,8 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/streams"
 )
 

@@ -16,10 +16,10 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/zodb/salvage"
 	"zodbrepl/restore/node"
 )
 

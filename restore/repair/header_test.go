@@ -19,7 +19,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )

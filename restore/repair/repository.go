@@ -14,10 +14,10 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/catalog"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/heal"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // RepositoryOptions say which repository to repair, and from where. Place is required, and From or Others.
@@ -59,9 +59,9 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 		return res, fault.New(nil, "").Because(err).Keeping("nothing was changed")
 	}
 	res = Result{Repository: o.Place.String(), DryRun: o.DryRun}
-	var ends evidence.Ends
+	var ends auditstate.Ends
 	if o.Local != "" {
-		ends = evidence.OfOwn(o.Local).Ends(ctx)
+		ends = auditstate.OfOwn(o.Local).Ends(ctx)
 	}
 	if ends, err = ends.WithNoted(ctx, o.Place); err != nil {
 		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was changed")
@@ -75,7 +75,7 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 			continue
 		}
 		_, err := o.From.List(ctx, "")
-		var endsOfFrom evidence.Ends
+		var endsOfFrom auditstate.Ends
 		if err = cmp.Or(backend.RequireUnsealed(o.From), err); err == nil {
 			endsOfFrom, err = endsOfFrom.WithNoted(ctx, from)
 		}

@@ -7,8 +7,8 @@ import (
 
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/durable"
 )
 
 // The file <Data.fs>.overwritten-<stamp> has the bytes that one repair has replaced:

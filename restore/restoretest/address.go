@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/netip"
 
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/node"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/rejoin"

@@ -17,9 +17,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/gentle"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/lowimpact"
 )
 
 // File is a Data.fs that is being built. Its bytes are written from the beginning to the end.
@@ -28,7 +28,7 @@ type File struct {
 	// Damage is that of the chain that the file is built from, if it is known to have any. It becomes a finding.
 	Damage error
 
-	out        *gentle.Writer
+	out        *lowimpact.Writer
 	f          *os.File
 	data, path string
 	index      string // the file of the index that is staged; "": none is
@@ -43,7 +43,7 @@ func Create(data, ext string) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := gentle.Open(f).KeepingWriter()
+	out := lowimpact.Open(f).KeepingWriter()
 	return &File{Writer: bufio.NewWriterSize(out, gathered), out: out, f: f, data: data, path: f.Name()}, nil
 }
 

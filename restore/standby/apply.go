@@ -13,7 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
 )

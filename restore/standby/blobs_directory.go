@@ -12,8 +12,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 

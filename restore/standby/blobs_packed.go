@@ -20,7 +20,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/diff"
 )
 

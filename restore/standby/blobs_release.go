@@ -15,8 +15,8 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 )
 
 // The pace of a watch of a bucket, where each request costs money, and a listing or a write as much as twelve reads.

@@ -9,7 +9,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/restore/node"
 )
 

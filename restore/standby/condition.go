@@ -8,9 +8,8 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/evidence"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/restore/node"
 )
 
@@ -60,7 +59,7 @@ func (w *watcher) isNew(c node.Condition, err error) bool {
 	if w.Once { // the state file is all that remains of the run before
 		return c.Name != w.found.Name
 	}
-	name, cause := w.problems.IsNewReason("condition", c.Name), w.problems.IsNew("cause", problem.Of(err))
+	name, cause := w.problems.IsNewReason("condition", c.Name), w.problems.IsNew("cause", fault.IdentityOf(err))
 	return name || cause
 }
 
@@ -77,8 +76,8 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 	}
 	acceptance, unfit := s.accepting(ctx)
 	a, now := node.StandbyStatusOf(st, acceptance), w.Now()
-	records := evidence.OfStandby(w.Data)
-	a.Complete, a.Verified = records.Read(ctx, evidence.Present).Since, records.Read(ctx, evidence.Intact).Since
+	records := auditstate.OfStandby(w.Data)
+	a.Complete, a.Verified = records.Read(ctx, auditstate.Present).Since, records.Read(ctx, auditstate.Intact).Since
 	if unfit != nil && a.Condition == node.ConditionCurrent {
 		a.Message = unfit.Error()
 	}

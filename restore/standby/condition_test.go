@@ -18,7 +18,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"

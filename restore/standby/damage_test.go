@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/finding"
-	"zodbrepl/internal/unrepaired"
+	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 )
@@ -16,7 +16,7 @@ func TestAnIdleStandbyReportsItsDamageAndItsRepair(t *testing.T) {
 	p := restoretest.Following(t)
 	until := func(want int) {
 		p.Until("the report is current", func(node.State) bool {
-			found, err := unrepaired.Site{Repository: p.Options().Source}.Find(t.Context()) // as on another host
+			found, err := damagereport.Site{Repository: p.Options().Source}.Find(t.Context()) // as on another host
 			return err == nil && len(found) == want
 		})
 	}

@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"time"
 
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
 )
 

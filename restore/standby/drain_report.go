@@ -10,7 +10,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/restore/node"
 )
 

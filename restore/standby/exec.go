@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/text/plain"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"

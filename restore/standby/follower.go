@@ -15,10 +15,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/problem"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -78,7 +77,7 @@ type follower struct {
 	blobsExamined bool // by examineBlobs
 	searchesBlobs bool // that may read the entries of the whole chain: too much for each run from cron
 
-	problems problem.Tracker // that were logged
+	problems fault.Tracker // that were logged
 
 	spool int    // at most so many bytes of a segment are kept in memory
 	spare []byte // the buffer of the segment before, for the next one

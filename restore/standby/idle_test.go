@@ -15,8 +15,8 @@ import (
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"

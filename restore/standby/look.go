@@ -8,7 +8,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/restore/node"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/continuity"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/restore/node"
 )
 

@@ -13,9 +13,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 )

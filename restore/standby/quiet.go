@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
 )
 
 // lookEvery is the longest time between two whole looks at a log that has nothing new.

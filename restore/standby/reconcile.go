@@ -8,8 +8,8 @@ import (
 	"io/fs"
 	"os"
 
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )
 

@@ -7,9 +7,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/stage"
 )

@@ -10,8 +10,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/restoretest"
 )
 

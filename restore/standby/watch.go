@@ -11,11 +11,10 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/problem"
-	"zodbrepl/internal/unrepaired"
+	"zodbrepl/internal/health/damagereport"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )
 
@@ -174,12 +173,12 @@ type watcher struct {
 	live     time.Time                // when the source had a journal last
 	deaf     bool                     // the file system does not report its changes
 	reread   time.Time                // when a journal that could not be used was read again last
-	damage   unrepaired.Standby       // see reportDamage
+	damage   damagereport.Standby     // see reportDamage
 	reported repository.StandbyStatus // the last that was written to the source
 	told     time.Time                // when that was; zero: not yet
 	twin     bool                     // another host with the same name writes it, too
 	found    node.Condition           // in the state file at the start
-	problems problem.Tracker          // that were logged
+	problems fault.Tracker            // that were logged
 }
 
 func (w *watcher) newFollower() *follower {
@@ -224,7 +223,7 @@ func (w *watcher) run(ctx context.Context) error {
 		if w.Once || isFinal(err) {
 			return errors.Join(err, nerr)
 		}
-		if w.problems.IsNew("record", problem.Of(nerr)) { // a full disk, say; the next poll tries again
+		if w.problems.IsNew("record", fault.IdentityOf(nerr)) { // a full disk, say; the next poll tries again
 			w.Log.Error("the condition could not be recorded", "data", w.Data, "err", nerr)
 		}
 		w.Observer.Idle(true)

@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/durable"
 )
 
 // ListenOptions say where a server listens.
@@ -38,7 +38,7 @@ func (s *Server) ListenAndServe(ctx context.Context, o ListenOptions) error {
 
 // listen waits until the address is free. It returns nil when ctx is done first.
 func (s *Server) listen(ctx context.Context, o ListenOptions) net.Listener {
-	var reported problem.Tracker
+	var reported fault.Tracker
 	for ctx.Err() == nil {
 		if o.Network == "unix" {
 			removeDeadSocket(o.Address)

@@ -19,7 +19,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/pickle"
+	"zodbrepl/internal/zodb/pickle"
 )
 
 const latest = ^filestorage.TID(0) >> 1

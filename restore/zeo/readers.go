@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
 )
 

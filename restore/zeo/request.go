@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/internal/pickle"
+	"zodbrepl/internal/zodb/pickle"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
 )
 

@@ -23,8 +23,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/pickle"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/internal/zodb/pickle"
 	"zodbrepl/restore/node"
 )
 

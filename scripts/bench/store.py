@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from measure import Failed
 
-INSTALL = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "internal", "s3test", "install.sh")
+INSTALL = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "internal", "testing", "s3test", "install.sh")
 BUCKET, PREFIX = "bench", "site"
 NEAR, FAR = 0, 30  # milliseconds that are added to each round trip
 
@@ -89,7 +89,7 @@ def running(directory: str, delay_program: str, listen: str = "127.0.0.1") -> It
         shutil.rmtree(directory, ignore_errors=True)
         os.makedirs(directory)
         stack.callback(shutil.rmtree, directory)
-        # Buffers and garbage collection are those of internal/s3test.
+        # Buffers and garbage collection are those of internal/testing/s3test.
         server = stack.enter_context(subprocess.Popen(
             [program, "--port", f"{listen}:{port}", "--quiet", "--keep-alive", "posix", "--io-buffer-size", "65536",
              directory], stdout=subprocess.DEVNULL, env=dict(os.environ, GOGC="400")))

@@ -7,7 +7,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/graph/graphtest"
+	"zodbrepl/internal/browse/graph/graphtest"
 )
 
 func (d *demo) look() {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // bench is make bench on a small file, in a directory that it makes.

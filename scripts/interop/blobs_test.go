@@ -20,7 +20,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // TestAnIncrementListsTheBlobs that is_blob_record of ZODB finds, through zc.zlibstorage too, and no others.

@@ -13,7 +13,7 @@ import (
 
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/scripts/interop/built"
 	"zodbrepl/transport/encrypted"
 )

@@ -21,7 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // server starts a real ZEO server on a Data.fs. The socket's path must be short, so it has a directory of its own.

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/scripts/interop/built"
 )
 

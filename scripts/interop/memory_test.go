@@ -15,7 +15,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/restoretest"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func shell(t *testing.T, dir, line string) {

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures/fixturetest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // later is after every moment: the real repozo does not see what lies in the future.

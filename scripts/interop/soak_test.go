@@ -20,7 +20,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 var soakRounds = flag.Int("soak.rounds", 6, "how often processes around a real ZEO server are killed")

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // installed is a host with the binary of some release. Its command lines are those that every release accepts.

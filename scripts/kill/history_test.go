@@ -20,7 +20,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"zodbrepl/internal/sitetest"
+	"zodbrepl/internal/testing/sitetest"
 )
 
 // What is checked here is read with nothing of zodbrepl's own: the format of a Data.fs, and how repozo reads a

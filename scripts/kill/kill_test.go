@@ -21,7 +21,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 var givenRounds = flag.Int("kill.rounds", 0, "how many rounds, by default 100, and 6 under -short; in each, four "+

@@ -14,7 +14,7 @@ import (
 	"filippo.io/age"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/transport"
 	"zodbrepl/transport/encrypted"
 )

@@ -26,7 +26,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 )
 
 // hangs is the time after which a process that has not done its part is taken to hang.

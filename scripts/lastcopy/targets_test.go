@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/s3test"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport"
 )
 

@@ -18,67 +18,67 @@ import (
 // stands for a package and all below it. Tests are freer: one may drive a whole chain from below, but none imports a
 // command.
 var allowed = []struct{ from, to string }{
-	{"internal/durable", "internal/fault internal/kernel internal/streams"},
-	{"internal/gentle", "internal/kernel"},
-	{"internal/nice", "internal/kernel"},
-	{"internal/fault", "internal/plain"},
-	{"internal/space", "internal/fault internal/units"},
+	{"internal/sys/durable", "internal/fault internal/sys/kernel internal/streams"},
+	{"internal/sys/lowimpact", "internal/sys/kernel"},
+	{"internal/sys/lowimpact", "internal/sys/kernel"},
+	{"internal/fault", "internal/text/plain"},
+	{"internal/sys/durable", "internal/fault internal/text/units"},
 	{"internal/streams", "internal/fault"},
-	{"internal/config", "internal/fault internal/textfile"},
-	{"internal/textfile", ""},
-	{"internal/keypipe", "internal/fault internal/streams"},
-	{"internal/straykey", "incremental/backend incremental/history incremental/repository internal/fault"},
-	{"internal/unrepaired", "internal/nodename incremental/backend incremental/finding incremental/hints " +
+	{"cmd/zodbrepl/internal/config", "internal/fault internal/text/plain"},
+	{"internal/text/plain", ""},
+	{"internal/repo/keyinput", "internal/fault internal/streams"},
+	{"internal/repo/keyinput", "incremental/backend incremental/history incremental/repository internal/fault"},
+	{"internal/health/damagereport", "internal/sys/nodename incremental/backend incremental/finding incremental/hints " +
 		"incremental/history incremental/repository internal/fault"},
-	{"internal/stale", "internal/durable incremental/backend incremental/history incremental/journal " +
+	{"internal/repo/catalog", "internal/sys/durable incremental/backend incremental/history incremental/journal " +
 		"incremental/repository"},
-	{"internal/origin", "filestorage incremental/backend incremental/hints incremental/history " +
-		"incremental/repository internal/continuity internal/fault"},
-	{"internal/dirlimit", "internal/fault"},
-	{"internal/readtest", "internal/fault incremental/backend"},
-	{"internal/zconfig", "internal/fault"},
-	{"internal/timeout", "internal/fault"},
-	{"internal/share", "internal/durable internal/fault internal/kernel"},
-	{"internal/lockfile", "internal/clock internal/durable internal/kernel internal/nodename internal/plain " +
-		"internal/timeout incremental/history"},
-	{"internal/problem", "internal/fault"},
-	{"internal/triage", "internal/fault"},
-	{"internal/hook", "internal/clock internal/fault internal/plain internal/strictjson"},
-	{"internal/notify", "internal/clock internal/fault internal/hook internal/nodename internal/plain " +
-		"internal/problem"},
-	{"internal/web", "internal/fault internal/textfile internal/timeout"},
-	{"internal/legacy", "internal/crashpoint internal/fault internal/streams filestorage incremental/backend " +
-		"incremental/blob incremental/history internal/nodename"},
-	{"internal/salvage", "internal/fault filestorage"},
-	{"internal/catalog", "internal/clock internal/dirlimit internal/patch " +
-		"internal/durable internal/fault internal/intact internal/salvage " +
+	{"internal/repo/continuity", "filestorage incremental/backend incremental/hints incremental/history " +
+		"incremental/repository internal/repo/continuity internal/fault"},
+	{"internal/repo/dirlimit", "internal/fault"},
+	{"internal/testing/readtest", "internal/fault incremental/backend"},
+	{"internal/zodb/zconfig", "internal/fault"},
+	{"internal/sys/timeout", "internal/fault"},
+	{"internal/sys/netfs", "internal/sys/durable internal/fault internal/sys/kernel"},
+	{"internal/sys/lockfile", "internal/sys/clock internal/sys/durable internal/sys/kernel internal/sys/nodename internal/text/plain " +
+		"internal/sys/timeout incremental/history"},
+	{"internal/fault", "internal/fault"},
+	{"internal/health/triage", "internal/fault"},
+	{"internal/notify/hook", "internal/sys/clock internal/fault internal/text/plain internal/text/strictjson"},
+	{"internal/notify", "internal/sys/clock internal/fault internal/notify/hook internal/sys/nodename internal/text/plain " +
+		"internal/fault"},
+	{"cmd/zodbrepl/internal/web", "internal/fault internal/text/plain internal/sys/timeout"},
+	{"internal/repo/legacy", "internal/sys/crashpoint internal/fault internal/streams filestorage incremental/backend " +
+		"incremental/blob incremental/history internal/sys/nodename"},
+	{"internal/zodb/salvage", "internal/fault filestorage"},
+	{"internal/repo/catalog", "internal/sys/clock internal/repo/dirlimit internal/zodb/patch " +
+		"internal/sys/durable internal/fault internal/streams internal/zodb/salvage " +
 		"internal/streams filestorage incremental/backend incremental/blob incremental/history " +
 		"incremental/repository"},
-	{"internal/continuity", "internal/catalog internal/fault internal/salvage internal/streams filestorage " +
-		"incremental/backend incremental/history incremental/repository internal/continuity/revisions " +
+	{"internal/repo/continuity", "internal/repo/catalog internal/fault internal/zodb/salvage internal/streams filestorage " +
+		"incremental/backend incremental/history incremental/repository internal/zodb/revisions " +
 		"filestorage/objects"},
-	{"internal/continuity/revisions", "filestorage"},
-	{"internal/patching", "internal/fault internal/nodename internal/units incremental/backend incremental/hints " +
+	{"internal/zodb/revisions", "filestorage"},
+	{"internal/repo/patchstate", "internal/fault internal/sys/nodename internal/text/units incremental/backend incremental/hints " +
 		"incremental/repository"},
-	{"internal/steady", "internal/fault"},
-	{"internal/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
+	{"internal/streams", "internal/fault"},
+	{"internal/health/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
 		"incremental/history incremental/hints incremental/repository"},
-	{"internal/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
+	{"internal/health/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
 		"incremental/hints incremental/history incremental/repository"},
-	{"internal/layers", "incremental/backend"},
-	{"internal/evidence", "incremental/backend incremental/finding incremental/history incremental/repository " +
-		"internal/clock internal/crashpoint internal/dirlimit internal/durable internal/fault internal/nodename"},
-	{"internal/graph", "internal/fault internal/pickle internal/streams filestorage filestorage/objects"},
-	{"internal/graph/graphtest", "filestorage fixtures"},
-	{"internal/content", "internal/fault internal/graph internal/pickle internal/units filestorage " +
+	{"internal/repo/layers", "incremental/backend"},
+	{"internal/health/auditstate", "incremental/backend incremental/finding incremental/history incremental/repository " +
+		"internal/sys/clock internal/sys/crashpoint internal/repo/dirlimit internal/sys/durable internal/fault internal/sys/nodename"},
+	{"internal/browse/graph", "internal/fault internal/zodb/pickle internal/streams filestorage filestorage/objects"},
+	{"internal/browse/graph/graphtest", "filestorage fixtures"},
+	{"internal/browse/content", "internal/fault internal/browse/graph internal/zodb/pickle internal/text/units filestorage " +
 		"filestorage/objects"},
-	{"internal/timeline", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
+	{"internal/browse/timeline", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
 		"restore"},
-	{"internal/look", "internal/... filestorage incremental/blob incremental/repository restore"},
-	{"internal/newfiles", "internal/crashpoint internal/durable internal/fault"},
-	{"internal/moment", "internal/fault filestorage"},
-	{"internal/s3test", "internal/testkit"},
-	{"internal/sitetest", "internal/s3test"}, // its model shares no code with the product
+	{"internal/browse", "internal/... filestorage incremental/blob incremental/repository restore"},
+	{"internal/browse", "internal/sys/crashpoint internal/sys/durable internal/fault"},
+	{"internal/text/moment", "internal/fault filestorage"},
+	{"internal/testing/s3test", "internal/testing/testkit"},
+	{"internal/testing/sitetest", "internal/testing/s3test"}, // its model shares no code with the product
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
 	{"filestorage/objects", "internal/... filestorage"},
@@ -132,7 +132,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository restore/node restore/stage restore/integrity " +
 		"filestorage/objects incremental/codec " + onlyForCompat},
 	{"restore/integrity", "filestorage filestorage/objects incremental/backend incremental/blob " +
-		"incremental/repository internal/catalog"},
+		"incremental/repository internal/repo/catalog"},
 	{"restore/export", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
 		"restore"},
 	{"restore/repair", "internal/... filestorage filestorage/objects incremental incremental/backend " +
@@ -189,9 +189,9 @@ var libraries = map[string][]string{
 }
 
 // testOnly lists the packages that exist for tests: no package of the product imports them.
-var testOnly = []string{"fixtures/...", "internal/sshtest", "internal/testkit", "restore/restoretest",
-	"internal/graph/graphtest",
-	"internal/s3test", "internal/sitetest", "transport/placetest", "scripts/..."}
+var testOnly = []string{"fixtures/...", "internal/testing/sshtest", "internal/testing/testkit", "restore/restoretest",
+	"internal/browse/graph/graphtest",
+	"internal/testing/s3test", "internal/testing/sitetest", "transport/placetest", "scripts/..."}
 
 // goPackage is what go list tells of a package.
 type goPackage struct {

@@ -70,7 +70,7 @@ func productCalls(t *testing.T, visit func(at string, call *ast.CallExpr)) {
 	productNodes(t, func(at token.Position, call *ast.CallExpr) { visit(at.String(), call) })
 }
 
-// Whoever owns a directory decides what its names lead to; internal/durable checks this. So no other package opens a
+// Whoever owns a directory decides what its names lead to; internal/sys/durable checks this. So no other package opens a
 // file for writing, or changes names, by a path.
 func TestOnlyDurableWritesByPath(t *testing.T) {
 	writes := regexp.MustCompile(
@@ -82,7 +82,7 @@ func TestOnlyDurableWritesByPath(t *testing.T) {
 			return
 		}
 		if x, ok := sel.X.(*ast.Ident); ok && writes.MatchString(x.Name+"."+sel.Sel.Name) {
-			t.Errorf("%s: %s.%s: use internal/durable", at, x.Name, sel.Sel.Name)
+			t.Errorf("%s: %s.%s: use internal/sys/durable", at, x.Name, sel.Sel.Name)
 		}
 	})
 }

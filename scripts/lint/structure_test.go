@@ -70,7 +70,7 @@ func TestOnlyTheParserKnowsTheCommandLine(t *testing.T) {
 	parsers := 0
 	qualifiedNames(t, func(file, name string) {
 		switch {
-		case name == "context.WithValue" && file != "internal/crashpoint/crashpoint.go": // which only tests use
+		case name == "context.WithValue" && file != "internal/sys/crashpoint/crashpoint.go": // which only tests use
 			t.Errorf("%s: a context is for cancellation; pass the value as an argument", file)
 		case name != "cli.App" && name != "cli.Context":
 		case file != "cmd/zodbrepl/parse.go":
@@ -94,7 +94,7 @@ func TestCommandsEscapeWhatTheyPrint(t *testing.T) {
 
 // A container has another host name at each start. Only the network cares about it.
 func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
-	allowed := []string{"internal/nodename/nodename.go", "internal/web/web.go", "transport/ssh/config.go"}
+	allowed := []string{"internal/sys/nodename/nodename.go", "cmd/zodbrepl/internal/web/web.go", "transport/ssh/config.go"}
 	qualifiedNames(t, func(file, name string) {
 		if name == "os.Hostname" && !strings.HasPrefix(file, "scripts/") && !slices.Contains(allowed, file) {
 			t.Errorf("%s: use nodename.Get", file)

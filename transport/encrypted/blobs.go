@@ -18,11 +18,10 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
 )
 
 const (
@@ -119,7 +118,7 @@ func (p *place) putBlob(ctx context.Context, target string, b blob.Blob, from ba
 // verified returns the content of a blob, if its file f is the listed one.
 func verified(ctx context.Context, b blob.Blob, from backend.Dir, f *os.File) (io.ReaderAt, error) {
 	if b.Size > inMemory {
-		content, err := steady.New(f)
+		content, err := streams.NewStableFile(f)
 		if err != nil {
 			return nil, err
 		}

@@ -12,7 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func storeBlob(t *testing.T, in site, oid filestorage.OID, content []byte) blob.Blob {

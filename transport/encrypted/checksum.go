@@ -19,7 +19,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
+	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 )
 

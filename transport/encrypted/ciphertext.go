@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/crypto/blake2b"
 
-	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
 )
 
@@ -25,7 +24,7 @@ const (
 // A key and a nonce never meet two plain texts. Between runs, the keys are a hash of every byte that was read,
 // and not of a sum that a caller states. Within a run, steady fails a read that differs from the hashed one.
 type ciphertext struct {
-	plain   *steady.File
+	plain   *streams.StableFile
 	head    []byte // the header and the nonce
 	payload cipher.AEAD
 
@@ -41,7 +40,7 @@ type sealedChunk struct {
 var sealedChunks = sync.Pool{New: func() any { return &sealedChunk{bytes: make([]byte, sealedSize)} }}
 
 // newCiphertext reads the whole content, which must not be empty.
-func newCiphertext(ctx context.Context, plain *steady.File, to binding) (*ciphertext, error) {
+func newCiphertext(ctx context.Context, plain *streams.StableFile, to binding) (*ciphertext, error) {
 	// The hash must not follow from the SHA-256 or the MD5 of the content, which writer.key can read.
 	seed, err := blake2b.New256(to.key.mac("seed", to.target, to.name, to.fingerprint))
 	if err != nil {

@@ -10,14 +10,14 @@ import (
 	"filippo.io/age"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/steady"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/streams"
+	"zodbrepl/internal/testing/testkit"
 )
 
 var aTarget = strings.Repeat("1", idDigits)
 
 func ciphertextOf(t *testing.T, plain []byte, to binding) *ciphertext {
-	c, err := newCiphertext(t.Context(), steady.Of(bytes.NewReader(plain), int64(len(plain)), "file"), to)
+	c, err := newCiphertext(t.Context(), streams.StableFileOf(bytes.NewReader(plain), int64(len(plain)), "file"), to)
 	require.NoError(t, err)
 	return c
 }

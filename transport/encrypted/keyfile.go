@@ -12,9 +12,9 @@ import (
 
 	"filippo.io/age"
 
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/keypipe"
+	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/sys/durable"
 )
 
 // The names of the files that Generate writes.
@@ -122,9 +122,9 @@ func ReadKey(path string) (*Key, error) {
 		return nil, fault.New(fault.Usage, "a key was given in place of the path of its file").Remedy(remedy)
 	}
 	var k *Key
-	text, isPipe, err := keypipe.Key(path)
+	text, isPipe, err := keyinput.FromPipe(path)
 	if !isPipe {
-		text, err = durable.ReadFile(path, keypipe.MaxKey)
+		text, err = durable.ReadFile(path, keyinput.MaxKey)
 	}
 	if err == nil {
 		k, err = parseKey(string(text))

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 )
 
 // headersAtOnce is the number of files that List verifies in parallel.

@@ -10,8 +10,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/legacy"
+	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/sys/durable"
 )
 
 // The names in this file are spelled out: they are part of the encrypted format, whatever other packages rename.

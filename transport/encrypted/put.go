@@ -10,10 +10,9 @@ import (
 	"io/fs"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/steady"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
 )
 
 // inMemory is the size up to which a file is encrypted as a whole before it is sent.
@@ -97,7 +96,7 @@ func (u *upload) run(ctx context.Context) error {
 
 func (u *upload) encrypt(ctx context.Context) (stored io.ReaderAt, header []byte, err error) {
 	if u.size > inMemory {
-		c, err := newCiphertext(ctx, steady.Of(u.content, u.size, u.to.name), u.to)
+		c, err := newCiphertext(ctx, streams.StableFileOf(u.content, u.size, u.to.name), u.to)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func TestSizesAndProgressAreInPlainBytes(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func requireDamage(t *testing.T, err error, name string) {

@@ -6,7 +6,7 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // Blobs go ahead of the frames that name them. Over a long line they take two round trips, and then a frame takes one.

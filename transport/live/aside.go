@@ -8,9 +8,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/problem"
+	"zodbrepl/internal/sys/clock"
 )
 
 const (
@@ -74,7 +73,7 @@ func (m *master) stepAside(ctx context.Context, stop context.CancelCauseFunc) {
 // it at any time, so that nothing may be backed up until it is decided.
 func (o Options) awaitHandover(ctx context.Context) {
 	defer o.Observer.Paused(false)
-	var reported problem.Tracker
+	var reported fault.Tracker
 	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, time.Second) {
 		state, next := "", fault.Step{}
 		switch {

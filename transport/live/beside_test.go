@@ -16,7 +16,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/standby"
 )

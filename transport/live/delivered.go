@@ -9,7 +9,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 )
 
 // delivered is what the places have of the journal, for status and check.

@@ -15,9 +15,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
 )
 
 // lookEvery is the pause between two looks at Data.fs while the file system reports its changes, and between two looks
@@ -206,7 +206,7 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 		return err
 	}
 	raw := make([]byte, size)
-	if _, err := io.ReadFull(steady.SectionTwice(data, m.Data, m.at.Position, end.Position), raw); err != nil {
+	if _, err := io.ReadFull(streams.ReadSectionTwice(data, m.Data, m.at.Position, end.Position), raw); err != nil {
 		return err
 	}
 	check := filestorage.NewChecker(m.Data, m.at.Position) // a damaged header needs an increment, which reports it

@@ -12,7 +12,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/readtest"
+	"zodbrepl/internal/testing/readtest"
 )
 
 func TestNoWrongBitReachesTheJournalOrItsBoundary(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/sys/nodename"
 )
 
 func TestOnlyTheLockOfAnotherHostIsAWarning(t *testing.T) {

@@ -12,10 +12,10 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/lockfile"
-	"zodbrepl/internal/nodename"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/lockfile"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // master reads the commits.

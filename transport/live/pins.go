@@ -8,9 +8,9 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/share"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/netfs"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // pins are the journals that stay open in a shared directory, by their entries: see share.Pin. Removing a journal
@@ -27,7 +27,7 @@ func (s *sender) pin(ctx context.Context, entry history.Name) {
 	if !s.isDirectory() {
 		return
 	}
-	path, open := filepath.Join(s.String(), journal.Name(entry)), crashpoint.Wrap(ctx, share.Pin)
+	path, open := filepath.Join(s.String(), journal.Name(entry)), crashpoint.Wrap(ctx, netfs.Pin)
 	f, _ := timeout.Get(ctx, timeout.Limit{Where: s, After: pinLimit},
 		func() (*os.File, error) { return open(path), nil }, func(f *os.File) { f.Close() })
 	if s.unpin(ctx, func(of history.Name) bool { return of == entry }); f != nil {

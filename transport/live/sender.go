@@ -11,12 +11,11 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/clock"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/lockfile"
-	"zodbrepl/internal/origin"
-	"zodbrepl/internal/problem"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/lockfile"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // sender keeps one place current.
@@ -97,7 +96,7 @@ func (s *sender) run(ctx context.Context) {
 	var stuck has // what the place had at the last failure
 	// An outage is one problem, however its errors vary from attempt to attempt.
 	const outage = "outage"
-	var reported problem.Tracker
+	var reported fault.Tracker
 	for pause := time.Duration(0); ctx.Err() == nil; {
 		changed, err := s.step(ctx)
 		switch {
@@ -113,7 +112,7 @@ func (s *sender) run(ctx context.Context) {
 			if s.Ship == nil {
 				s.stream.change(func() { s.stream.fails = true })
 			}
-			if errors.Is(err, origin.ErrNeedsFull) {
+			if errors.Is(err, continuity.ErrNeedsFull) {
 				entry := s.stream.now().entry
 				s.stream.taken.Store(&entry)
 			}

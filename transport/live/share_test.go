@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/kernel"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/transport/live"
 )

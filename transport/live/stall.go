@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // stall is the state of a directory whose mount hangs. Its operations fail only after minutes, or never.

@@ -13,7 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/readtest"
+	"zodbrepl/internal/testing/readtest"
 )
 
 func TestNoFailedReadLosesAJournalWithTheOnlyCopyOfACommit(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/transport"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"

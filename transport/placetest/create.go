@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 const entry = "log/00001-0000000042"

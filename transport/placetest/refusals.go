@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // ReadOnly tests a place that allows no change: it can be read, every change is refused with a remedy, and its files

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/durable"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // aside is a name that file can get in an encrypted place too.

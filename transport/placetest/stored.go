@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 )
 
 // notPlain are the traits of a place whose files are not simply those of Dir.

@@ -13,8 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -70,7 +69,7 @@ func (b *Bucket) putBlob(ctx context.Context, one blob.Blob, from backend.Dir, p
 			return err
 		}
 	}
-	content, err := steady.New(f)
+	content, err := streams.NewStableFile(f)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/aws/smithy-go/logging"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/text/plain"
 )
 
 // defaultRegion is accepted by most stores without regions. AWS answers it with the region of the bucket.

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 )
 
 // setFile points an environment variable at a new file.

@@ -10,8 +10,8 @@ import (
 	"os"
 	"sync"
 
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 const (

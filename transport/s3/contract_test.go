@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/transport/placetest"
 )
 

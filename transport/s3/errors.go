@@ -15,8 +15,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
-	"zodbrepl/internal/plain"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/text/plain"
 )
 
 // The permissions, as a policy names them.

@@ -12,8 +12,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/dirlimit"
-	"zodbrepl/internal/layers"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/repo/layers"
 )
 
 const logDir = "log"

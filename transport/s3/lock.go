@@ -13,7 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/units"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/s3test"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func TestALongHistoryIsListedInABucket(t *testing.T) {

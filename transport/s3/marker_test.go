@@ -9,7 +9,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 )
 
 func requireRefused(t *testing.T, b *Bucket, says string) {

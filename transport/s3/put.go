@@ -10,8 +10,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 )
 
 // A file of at most one part waits in memory for its name, while all such files stay within maxHeld. Beyond that it

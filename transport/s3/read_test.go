@@ -15,7 +15,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 )
 
 func TestABrokenDownloadContinuesWithTheSameVersion(t *testing.T) {

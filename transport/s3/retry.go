@@ -8,7 +8,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/cenkalti/backoff/v5"
 
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 )
 
 // firstTimeout limits the retries with a store that has never answered: its name may be wrong, and a person may wait.

@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
-	"zodbrepl/internal/s3test"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // inStore returns a new repository in a store with a peculiarity, which may be nil.

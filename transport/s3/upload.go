@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/layers"
+	"zodbrepl/internal/repo/layers"
 )
 
 const (

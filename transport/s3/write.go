@@ -14,7 +14,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
+	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 )
 

@@ -18,9 +18,9 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/steady"
+	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
 )
 
 // A blob takes several round trips, so many are under way at once on one connection. Their buffers take memory.
@@ -103,7 +103,7 @@ func (t *Target) putBlob(ctx context.Context, b blob.Blob, from backend.Dir, beg
 	if there || err != nil {
 		return false, t.explain(ctx, err)
 	}
-	content, err := steady.New(f)
+	content, err := streams.NewStableFile(f)
 	if err == nil {
 		err = blob.Check(ctx, blob.In(content), b)
 	}

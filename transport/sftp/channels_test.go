@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport/placetest"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"

@@ -13,7 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/transport/sftp"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/pkg/sftp"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/transport/ssh"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 // prepare waits until the journal, which has the bytes "begin", is open on its channel, and nothing is under way.

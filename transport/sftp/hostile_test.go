@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )

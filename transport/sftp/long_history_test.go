@@ -10,8 +10,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport/ssh"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/transport/ssh"
 )
 

@@ -15,9 +15,9 @@ import (
 	"github.com/pkg/sftp"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
 )
 
 // checkpoint is the number of bytes after which the received ones are made durable, so that they need not be compared

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
-	"zodbrepl/internal/clock"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/transport/ssh"
 )
 

@@ -14,11 +14,11 @@ import (
 
 	"github.com/pkg/sftp"
 
-	"zodbrepl/internal/clock"
-	"zodbrepl/internal/dirlimit"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/transport/ssh"
 )
 

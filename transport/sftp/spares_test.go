@@ -12,8 +12,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )

@@ -11,7 +11,7 @@ import (
 	cryptossh "golang.org/x/crypto/ssh"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
 )
 
 // A syncfs makes many small files durable in a fraction of the time that an fsync for each takes. SFTP has none, but

@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/kernel"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/sys/kernel"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport/sftp"
 	"zodbrepl/transport/ssh"
 )

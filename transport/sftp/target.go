@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/transport/ssh"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/transport/ssh"
 )
 

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/crypto/ssh"
 	xknownhosts "golang.org/x/crypto/ssh/knownhosts"
 
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 )
 
 // hostKeys checks the key of one host against known_hosts.

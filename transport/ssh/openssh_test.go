@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // agrees requires that the files in a .ssh directory give a host the settings that ssh -G prints, which connects to

@@ -25,9 +25,9 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 )
 
 // Options are incremental.BlobOptions, which explains them.

@@ -19,7 +19,7 @@ import (
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/kernel"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/kernel"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/kernel"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // lackingBlobs are blobs that the directory lacks, or has damaged.

@@ -11,7 +11,7 @@ import (
 	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/salvage"
+	"zodbrepl/internal/zodb/salvage"
 )
 
 // FindUnstored finds the blobs that the chain up to prev names and the repository does not have: those of backups

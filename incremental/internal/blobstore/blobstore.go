@@ -15,10 +15,10 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/layers"
+	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
 )
 
 // Expected is what a comparison with the store of a repository keeps of a blob: 24 bytes.

@@ -16,9 +16,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/crashpoint"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
 )
 
 // randomID returns 16 hexadecimal digits that make a temporary name unique.

@@ -8,7 +8,7 @@ import (
 
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
+	"zodbrepl/internal/sys/durable"
 )
 
 // CreatePatch creates a second temporary file for a full backup, open for reading too.

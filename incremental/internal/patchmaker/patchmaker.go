@@ -13,8 +13,8 @@ import (
 	"os"
 
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/patch"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/zodb/patch"
 )
 
 // ErrTooLarge is the error for a patch that saves too little to depend on a base.

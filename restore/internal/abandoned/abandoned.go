@@ -23,9 +23,9 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/durable"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/stale"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )
 
@@ -106,7 +106,7 @@ func (s search) inIncrements(ctx context.Context, sight history.Sight) (string, 
 		if e.Kind.Closes() {
 			head = e.Before
 		}
-		if !stale.IsReplaced(e.Head.Epoch, s.promoted) || head.Compare(s.promoted.Previous.Name) <= 0 {
+		if !catalog.IsReplaced(e.Head.Epoch, s.promoted) || head.Compare(s.promoted.Previous.Name) <= 0 {
 			continue
 		}
 		switch r, ok, err := s.log.NewestIncrement(ctx, head); {
@@ -122,12 +122,12 @@ func (s search) inIncrements(ctx context.Context, sight history.Sight) (string, 
 }
 
 func (s search) inJournals(ctx context.Context) (string, error) {
-	if file, err := stale.Journal(ctx, s.src, s.promoted); file != "" || err != nil {
+	if file, err := catalog.StaleJournal(ctx, s.src, s.promoted); file != "" || err != nil {
 		return file, err
 	}
 	problems, err := repository.JournalProblems(ctx, s.src, *s.promoted.Previous)
 	for _, p := range problems {
-		if of, err := history.ParseName(path.Base(p.File)); err == nil && stale.IsReplaced(of.Epoch, s.promoted) {
+		if of, err := history.ParseName(path.Base(p.File)); err == nil && catalog.IsReplaced(of.Epoch, s.promoted) {
 			return p.Err.Error(), nil
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/units"
 )
 
 // chainsView is the picture of the backups: a row for each chain, on a common axis of time with more room

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
 	"zodbrepl/restore/internal/search"
 	"zodbrepl/restore/node"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
 )
 
 // A picture has columns of which each is an amount, and is stretched to the width of the screen.

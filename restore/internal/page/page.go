@@ -16,7 +16,7 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
 )
 
 // The page is one document: its style and its script are in it, and it loads nothing.

@@ -11,9 +11,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // Past is what a repository and the end of a Data.fs tell of the time before now, for the page.

@@ -14,10 +14,10 @@ import (
 	"unicode"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/triage"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/health/triage"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/internal/search"
 )
 

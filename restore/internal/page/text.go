@@ -6,8 +6,8 @@ import (
 	"unicode/utf8"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/plain"
-	"zodbrepl/internal/units"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 )
 
 // maxText is the size to which the page cuts a text of others. The message of an error is shorter.

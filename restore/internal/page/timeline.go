@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // timelineView is the picture of what can be recovered, in UTC.

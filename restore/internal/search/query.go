@@ -8,9 +8,9 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/moment"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/text/moment"
 )
 
 // Form is a search as a person has typed it. An empty field matches every transaction.

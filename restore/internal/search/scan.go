@@ -11,8 +11,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // scan is a search in its goroutine, which reads only while a call has given it a budget.

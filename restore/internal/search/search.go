@@ -19,7 +19,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/catalog"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // The limits of a call. docs/limits.md lists them.

@@ -18,8 +18,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/catalog"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/restore/internal/search"
 	"zodbrepl/restore/restoretest"
 )

@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/scripts/interop/userspace"
 )
 

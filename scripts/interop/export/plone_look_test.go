@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/look"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/browse"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
@@ -43,7 +43,7 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	served["types/template.html"] = site.get("/Plone/types/template/document_src?raw=1")
 	served["types/method.html"] = regexp.MustCompile(`<p>.*</p>`).FindString(site.get("/Plone/types/method"))
 	uid, shown, listing := site.get(page+"/@@uuid"), site.get(page), site.get("/Plone/news/year-1")
-	then := "--at=" + ask[look.Listing](t, "ls", config).LastTID.String()
+	then := "--at=" + ask[browse.Listing](t, "ls", config).LastTID.String()
 
 	site.post(page+"/@@edit", "form.widgets.IDublinCore.title=Overwritten&form.widgets.IRichTextBehavior.text=Bad&"+
 		"form.buttons.save=Save")
@@ -56,12 +56,12 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	})
 	run(t, binary, "backup", config)
 
-	items := ask[look.Listing](t, "ls", "/Plone/news/year-1", then, config).Items
+	items := ask[browse.Listing](t, "ls", "/Plone/news/year-1", then, config).Items
 	require.Len(t, items, 11)
 	for _, item := range items {
 		assert.Regexp(t, `(?s)<a [^>]*`+regexp.QuoteMeta(item.Path)+`[^>]*>\s*`+item.Title, listing)
 	}
-	dumped := ask[look.Dumped](t, "dump", "/Plone", "-o", home+"/out", then, config)
+	dumped := ask[browse.Dumped](t, "dump", "/Plone", "-o", home+"/out", then, config)
 	files := filesOf(t, home+"/out")
 	require.Len(t, files, int(dumped.Verified))
 	for name, want := range served {
@@ -76,16 +76,16 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 		string(files["types/volto.json"]))
 	testkit.RequireSame(t, []byte(served["news/year-3/n.bin"]),
 		run(t, binary, "dump", "/Plone/news/year-3/n.bin", "-o", "-", config))
-	assert.Contains(t, ask[look.Object](t, "show", page, config).Attributes,
-		look.Attribute{Name: "_plone.uuid", Value: strconv.Quote(uid)})
-	revisions := ask[look.Object](t, "show", page, "--history", config).Revisions
+	assert.Contains(t, ask[browse.Object](t, "show", page, config).Attributes,
+		browse.Attribute{Name: "_plone.uuid", Value: strconv.Quote(uid)})
+	revisions := ask[browse.Object](t, "show", page, "--history", config).Revisions
 	require.Len(t, revisions, 2)
 	assert.Subset(t, revisions[0].Changed, []string{"text", "title"})
-	assert.Equal(t, []string{"admin", look.Created}, []string{revisions[0].User, revisions[1].Kind})
-	assert.Equal(t, "/Plone/types/large.bin", ask[look.Usage](t, "du", "/Plone", config).Groups[1].Name)
+	assert.Equal(t, []string{"admin", browse.Created}, []string{revisions[0].User, revisions[1].Kind})
+	assert.Equal(t, "/Plone/types/large.bin", ask[browse.Usage](t, "du", "/Plone", config).Groups[1].Name)
 
 	// The subsite comes back by the command that is listed for it.
-	removed := ask[look.Listing](t, "ls", "/Plone", "--deleted", config).Removed
+	removed := ask[browse.Listing](t, "ls", "/Plone", "--deleted", config).Removed
 	require.Len(t, removed, 2)
 	require.Equal(t, []string{"/Plone/subsite", "admin"}, []string{removed[0].Path, removed[0].By.User})
 	steps := run(t, "sh", "-c", `cd "$1" && "$0"`+strings.TrimPrefix(removed[0].Command, "zodbrepl")+
@@ -93,7 +93,7 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	assert.Contains(t, string(steps), "set __bases__ of")
 	site.post("/Plone/manage_importObject", "file=sub.zexp&set_owner:int=0")
 	assert.Contains(t, site.get("/Plone/subsite/inner"), "Inner")
-	assert.Contains(t, fmt.Sprint(ask[look.Object](t, "show", "/Plone/_components", "--referrers", config).Referrers),
+	assert.Contains(t, fmt.Sprint(ask[browse.Object](t, "show", "/Plone/_components", "--referrers", config).Referrers),
 		"a part of /Plone/subsite")
 
 	// So does the overwritten page, with the links to it.

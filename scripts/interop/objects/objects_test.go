@@ -20,7 +20,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/testkit"
 )
 
 const (

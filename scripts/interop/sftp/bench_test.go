@@ -18,7 +18,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 // BenchmarkShip ships one large increment to the real sshd, as a whole command, and lets the system's sftp put the

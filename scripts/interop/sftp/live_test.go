@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 )
 
 // TestCommitsArriveLive pushes each commit over a line with a delay, which is cut, and pulls it from there.

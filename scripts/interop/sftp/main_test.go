@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/sshtest"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/scripts/interop/built"
 )
 

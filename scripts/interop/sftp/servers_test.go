@@ -16,8 +16,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // server is an SFTP server other than OpenSSH, on the loopback interface, with keys of its own.

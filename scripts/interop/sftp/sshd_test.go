@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/crypto/ssh"
 
-	"zodbrepl/internal/sshtest"
-	"zodbrepl/internal/testkit"
+	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // sshdUser is who logs in: an account that every Debian has, without a shell and a home directory. The machine's

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/testkit"
-	"zodbrepl/internal/zconfig"
+	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/internal/zodb/zconfig"
 	"zodbrepl/scripts/interop/built"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/s3test"
+	"zodbrepl/internal/testing/s3test"
 )
 
 // offSite is a target in a bucket, an encrypted one, or both. In the archive its files or objects are in offSiteDir.

@@ -18,11 +18,11 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
-	"zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )

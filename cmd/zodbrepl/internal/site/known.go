@@ -10,8 +10,8 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/evidence"
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport/encrypted"
 )
@@ -95,7 +95,7 @@ func (d Database) search(k Known) Known {
 		k.Blobs = cmp.Or(k.Blobs, st.Blobs.Directory)
 	}
 	if k.Data != "" && k.Blobs == "" {
-		k.Blobs = evidence.Used{Data: k.Data}.BlobDirectory()
+		k.Blobs = auditstate.Used{Data: k.Data}.BlobDirectory()
 	}
 	return k
 }

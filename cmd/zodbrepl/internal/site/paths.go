@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"zodbrepl/internal/timeout"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // IsSamePath reports whether two paths lead to one file, which need not exist yet. "" is no path.

@@ -1,0 +1,17 @@
+package main
+
+import (
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/setup"
+)
+
+func init() {
+	app.Register(version,
+		backupCommand(), shipCommand(), watchCommand(), promoteCommand(), handoverCommand(), rejoinCommand(),
+		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), exportCommand(), verifyCommand(),
+		drillCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
+		lsCommand(), showCommand(), dumpCommand(), duCommand(),
+		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
+		setup.InitCommand(), keygenCommand(), configCommand(), versionCommand(),
+	)
+}

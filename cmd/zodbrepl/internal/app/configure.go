@@ -1,0 +1,306 @@
+package app
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/cmd/zodbrepl/internal/config"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/fault"
+)
+
+const DefaultConfig = "/etc/zodbrepl/zodbrepl.yaml"
+
+func (c *Common) ConfigFlag() cli.Flag {
+	f := TextFlag(&c.ConfigPath, "config", DefaultConfig, "the configuration `FILE`")
+	f.EnvVars = []string{"ZODBREPL_CONFIG"}
+	return f
+}
+
+func (c *Common) StorageFlag() cli.Flag {
+	f := TextFlag(&c.Storage, "storage", "",
+		"use the settings of the database `NAME` in the configuration file")
+	f.EnvVars = []string{"ZODBREPL_STORAGE"}
+	return f
+}
+
+func (c *Common) nodeNameFlag() cli.Flag {
+	return TextFlag(&c.NodeName, "node-name", "",
+		"this node's `NAME` in the history, in place of the host name: for containers, whose host names change")
+}
+
+// configFile is the configuration of a process. It is parsed once for all databases, and again only after a change.
+type configFile struct {
+	Path string
+
+	mu     sync.Mutex
+	parsed fs.FileInfo // of the file before it was parsed; nil: it was not
+	file   config.File
+	index  map[string]int  // of the databases in file, by name
+	all    []site.Settings // nil until databases is called
+	odd    []Oddity        // nil until oddities is called
+}
+
+// Read returns the configuration as it is now. A service must not prune by a retention that the operator has since
+// raised.
+func (c *configFile) Read() (config.File, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := c.refresh()
+	return c.file, err
+}
+
+func (c *configFile) refresh() error {
+	now, _ := os.Stat(c.Path) // readConfig reports the error
+	if was := c.parsed; was != nil && now != nil && os.SameFile(was, now) && was.ModTime().Equal(now.ModTime()) &&
+		was.Size() == now.Size() && was.Mode() == now.Mode() {
+		return nil
+	}
+	file, err := ReadConfig(c.Path)
+	if err != nil {
+		return err
+	}
+	c.parsed, c.file, c.index, c.all, c.odd = now, file, map[string]int{}, nil, nil
+	for i, s := range file.Storages {
+		c.index[s.Name] = i
+	}
+	return nil
+}
+
+// Databases returns where each database is. Their addresses are parsed once for all jobs.
+func (c *configFile) Databases() ([]site.Settings, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	err := c.refresh()
+	for _, s := range c.file.Storages[len(c.all):] {
+		c.all = append(c.all, site.Of(s))
+	}
+	return c.all, err
+}
+
+// storage returns the settings of a database as they are now.
+func (c *configFile) storage(name string) (config.Storage, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.refresh(); err != nil {
+		return config.Storage{}, err
+	}
+	i, ok := c.index[name]
+	if !ok {
+		names := slices.Sorted(maps.Keys(c.index))
+		next := "give --storage the name of a database in that file, such as " +
+			strings.Join(names[:min(len(names), 5)], ", ")
+		if len(c.index) == 0 {
+			next = noDatabase(c.file)
+		}
+		return config.Storage{}, fault.New(fault.Usage, "%s has no database %q", c.Path, name).
+			Remedy("%s", fault.Text(next))
+	}
+	return c.file.Storages[i], nil
+}
+
+// Configure sets the options that are not on the command line, from the environment, then from the configuration. That
+// is read if a database is named, or if the command line does not say where to work. If it has several databases, and
+// the command is for all of them, configure returns them instead.
+func (v *Values) Configure() (several []config.Storage, err error) {
+	if !v.command.IsConfigurable() {
+		return nil, nil
+	}
+	if err := v.setFromEnvironment(); err != nil {
+		return nil, err
+	}
+	o := v.options.Shared()
+	if o.Storage == "" && v.saysWhere() {
+		return nil, v.setWithoutFile()
+	}
+	file := &configFile{Path: cmp.Or(o.ConfigPath, DefaultConfig)}
+	selected, err := v.selectFrom(file)
+	switch is := v.command.Is; {
+	case err != nil:
+		return nil, err
+	case len(selected) == 0:
+		return nil, v.setWithoutFile()
+	case len(selected) == 1:
+		return nil, v.setStorage(file, selected[0])
+	case is.Has(ForEach | ForAll), is.Has(Recovers) && (IsDirectory(v.Text("output")) || v.IsOn("if-missing")):
+		return selected, v.setFrom(file, selected[0], "parallel", "node-name")
+	case is.Has(Recovers):
+		return nil, ambiguous(file.Path, selected, "\nto recover all of them, create a directory, and give it with -o")
+	}
+	return nil, ambiguous(file.Path, selected, "")
+}
+
+// saysWhere reports whether the options name the place to work on. The --from of a repair is only a further source.
+func (v *Values) saysWhere() bool {
+	_, isInEnvironment := EnvironmentDatabase()
+	return v.isSet("data") || v.isSet("repository") ||
+		v.isSet("from") && (isInEnvironment || !v.command.Use.Has(site.Repairs))
+}
+
+// ambiguous returns the refusal of a command for one database that has found several.
+func ambiguous(path string, selected []config.Storage, otherwise string) error {
+	var names []string
+	for _, s := range selected {
+		names = append(names, s.Name)
+	}
+	return fault.New(fault.Usage, "%s has several databases: %s", path, strings.Join(names, ", ")).
+		Remedy("select one of them: --storage %s%s", names[0], fault.Text(otherwise))
+}
+
+// setWithoutFile sets the options that follow from the database of the environment.
+func (v *Values) setWithoutFile() error {
+	env, _ := EnvironmentDatabase()
+	if data := v.Text("data"); !slices.Contains(v.missingSettings(), "repository") ||
+		data != "" && !site.IsSamePath(data, First(env, "data")) {
+		env = config.Storage{}
+	}
+	return cmp.Or(v.setRepository(env), v.setBlobsOfOutput(config.Storage{}))
+}
+
+// repositoryOf returns the repository of a database for a command that is given none, "" if there is none.
+func (v *Values) repositoryOf(s config.Storage) (string, error) {
+	if !v.command.Use.Has(site.Examines) || v.IsOn("if-missing") { // which starts a master
+		return First(s, "repository"), nil
+	}
+	repository, err := site.Of(s).Examined()
+	if v.command.Is.Has(Recovers) { // the disk with the state may be the one that was lost
+		err = nil
+	}
+	return repository.String(), err
+}
+
+// setRepository sets the repository from a database, unless it is set.
+func (v *Values) setRepository(s config.Storage) error {
+	repository, err := v.repositoryOf(s)
+	if err != nil || v.isSet("repository") || repository == First(s, "repository") { // setFrom sets that one
+		return err
+	}
+	return v.assign("repository", repository)
+}
+
+func (v *Values) setStorage(file *configFile, s config.Storage) error {
+	return cmp.Or(v.assign("storage", s.Name), v.setRepository(s), v.setBlobsOfOutput(s), v.setFrom(file, s))
+}
+
+// selectFrom returns the database that --storage names, or else those that the command can work on.
+func (v *Values) selectFrom(file *configFile) (selected []config.Storage, err error) {
+	o := v.options.Shared()
+	if o.Storage != "" {
+		s, err := file.storage(o.Storage)
+		if only, ok := EnvironmentDatabase(); ok && o.Storage == only.Name && o.HasNoFile(err) {
+			return nil, nil
+		}
+		return []config.Storage{s}, err
+	}
+	all, err := file.Read()
+	if o.HasNoFile(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, isInEnvironment := EnvironmentDatabase(); len(all.Storages) == 0 && !isInEnvironment {
+		o.unconfigured = noDatabase(all)
+	}
+	missing := v.missingSettings()
+	for _, s := range all.Storages {
+		i := slices.IndexFunc(missing, func(name string) bool {
+			if name == "repository" {
+				repository, err := v.repositoryOf(s) // the job reports the error
+				return repository == "" && err == nil
+			}
+			return s.Settings[name].Values == nil
+		})
+		if i < 0 {
+			selected = append(selected, s)
+		} else if len(all.Storages) == 1 {
+			o.unset = fault.New(fault.Usage, "%s: --%s is required: the database %s in %s has no setting %s",
+				v.command.Name, v.command.OptionOf(missing[i]), s.Name, file.Path, missing[i]).
+				Remedy("add that setting to the file")
+		}
+	}
+	return selected, nil
+}
+
+// missingSettings returns the settings for the options that the command needs and does not have yet.
+func (v *Values) missingSettings() (names []string) {
+	for _, s := range Settings {
+		option := v.command.OptionOf(s.Name)
+		if option != "" && v.command.needs(FindFlag(v.flags, option)) && !v.isSet(option) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// Resolve returns the options that another command has for the database of c: its defaults, the environment and the
+// configuration. The options of the connection and of the log are those of c.
+func Resolve[O Options](other *Command, c *Common) (o O, err error) {
+	v, err := other.NewValues()
+	if err == nil && c.IsKeyTyped {
+		v.options.Shared().IsKeyTyped, err = true, v.assign("key", c.Key)
+	}
+	if err == nil {
+		err = v.setFromEnvironment()
+	}
+	if err == nil && c.File != nil {
+		var s config.Storage
+		if s, err = c.File.storage(c.Storage); err == nil {
+			err = v.setStorage(c.File, s)
+		}
+	}
+	if err == nil {
+		err = v.finish()
+	}
+	shared := v.options.Shared()
+	shared.placeOptions, shared.OutputOptions = c.placeOptions, c.OutputOptions
+	shared.NodeName = cmp.Or(c.NodeName, shared.NodeName)
+	return v.options.(O), cmp.Or(err, shared.checkShared())
+}
+
+// HasNoFile reports whether an error says that the configuration file is missing, and nobody has named one.
+func (c *Common) HasNoFile(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) && (c.ConfigPath == "" || !c.Given["config"])
+}
+
+// GivenKeeps returns the sorted names of the retention rules that are set so far.
+func (c *Common) GivenKeeps() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c.Given)), func(name string) bool {
+		return !strings.HasPrefix(name, "keep-")
+	})
+}
+
+// setBlobsOfOutput gives recover the blob directory of a database if the output is its Data.fs. A recovery to another
+// path must not get it, so "blobs" is no ordinary setting of recover. That Data.fs is the default output only with
+// --if-missing, which replaces nothing.
+func (v *Values) setBlobsOfOutput(s config.Storage) error {
+	if !v.command.Is.Has(Recovers) {
+		return nil
+	}
+	value := func(name string) string {
+		if _, values := (Setting{Name: name}).InEnvironment(); values != nil {
+			return values[0]
+		}
+		return First(s, name)
+	}
+	if data := value("data"); v.IsOn("if-missing") && !v.isSet("output") && data != "" {
+		if err := v.assign("output", data); err != nil {
+			return err
+		}
+	}
+	if v.isSet("blobs") || v.IsOn("no-blobs") {
+		return nil
+	}
+	if blobs := value("blobs"); blobs != "" && site.IsSamePath(value("data"), v.Text("output")) {
+		return v.assign("blobs", blobs)
+	}
+	return nil
+}

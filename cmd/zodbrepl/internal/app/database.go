@@ -1,0 +1,94 @@
+package app
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/transport"
+)
+
+func (c *Common) KeyFlag() cli.Flag {
+	return TextFlag(&c.Key, "key", "", "the key `FILE` of encrypted targets: writer.key or recovery.key of zodbrepl "+
+		"keygen, or none. The master's own repository is never encrypted")
+}
+
+// checkKeyPath refuses what is no path of a key. Its error does not quote the value.
+func checkKeyPath(value string) error {
+	switch {
+	case value == "":
+		return errors.New("the path is empty; for no encryption, give none")
+	case strings.Contains(value, "\n") || strings.Contains(value, "AGE-SECRET-KEY-"):
+		return errors.New("give the path of the key file, not its content")
+	}
+	return nil
+}
+
+// AnyFile returns the configuration, also if paths on the command line have turned it off.
+func (c *Common) AnyFile() *configFile {
+	return cmp.Or(c.File, &configFile{Path: cmp.Or(c.ConfigPath, os.Getenv("ZODBREPL_CONFIG"), DefaultConfig)})
+}
+
+// targets returns the targets among the options, which may be changed in place.
+func (v *Values) targets() []string {
+	if f := v.set.Lookup("target"); f != nil {
+		return *f.Value.(*List)
+	}
+	return nil
+}
+
+// setDatabase resolves the database of the options, and puts the keys into their URLs.
+func (v *Values) setDatabase() (err error) {
+	c, use, targets := v.options.Shared(), v.command.Use, v.targets()
+	if v.set.Lookup("key") == nil {
+		use |= site.Configures
+	} else if !v.command.IsConfigurable() && c.Key == "" && !use.Has(site.Configures) {
+		env, err := Setting{Name: "key"}.variable()
+		if c.Key = cmp.Or(env.Values...); err != nil {
+			return err
+		}
+	}
+	file := c.AnyFile()
+	env, _ := EnvironmentDatabase()
+	of := site.Sources{Use: use, IsKeyTyped: c.IsKeyTyped, AreTargetsTyped: c.areTargetsTyped,
+		Options: site.Settings{Name: c.Storage, Data: c.Data, Blobs: c.Blobs, Key: c.Key,
+			Repository: site.Parse(c.Repository), From: site.Parse(c.From), Targets: site.ParseAll(targets)},
+		Environment: site.Of(env), File: file.Databases, Path: file.Path}
+	_, of.TargetsError = Setting{Name: "targets"}.variable()
+	key, _ := Setting{Name: "key"}.variable() // a command that uses it has refused a wrong one
+	of.EnvironmentKey = cmp.Or(key.Values...)
+	if c.File != nil {
+		s, _ := c.File.storage(c.Storage) // it was read a moment ago
+		of.Selected = new(site.Of(s))
+	}
+	if c.DB, err = site.Resolve(of); err == nil {
+		c.Repository, c.From = c.DB.Repository.String(), c.DB.From.String()
+		copy(targets, site.Texts(c.DB.Targets))
+		if !use.Has(site.Configures) {
+			c.receiveKeys(of.Options.Addresses())
+		}
+	}
+	return err
+}
+
+// receiveKeys reads the keys that come through pipes, before a hook can take the input, and before a timeout runs
+// while a password manager asks for its passphrase. given are the addresses as the options had them.
+func (c *Common) receiveKeys(given []site.Address) {
+	if site.IsKey(c.Key) {
+		keyinput.Receive(c.Key)
+	}
+	for _, a := range given {
+		if slices.Contains(c.DB.Addresses(), a) { // else --key has replaced its key
+			keyinput.Receive(a.Key)
+		}
+	}
+	for _, argument := range c.Arguments {
+		keyinput.Receive(transport.KeyOf(argument))
+	}
+}

@@ -1,0 +1,146 @@
+package app
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+)
+
+const (
+	HelpWidth    = 80 // columns of a help text
+	optionColumn = 32 // where the description of an option begins
+)
+
+// helpKind is the help that a command line may ask for.
+type helpKind int
+
+const (
+	NoHelp    helpKind = iota
+	shortHelp          // -h
+	fullHelp           // --help, or the command help
+)
+
+// AskedHelp returns the help to print if cli takes one of the words for a request for help.
+func AskedHelp(args []string) helpKind {
+	kind := NoHelp
+	for _, word := range args {
+		name, _, _ := strings.Cut(strings.TrimLeft(word, "-"), "=")
+		switch {
+		case name == "h" && strings.HasPrefix(word, "-"):
+			kind = max(kind, shortHelp)
+		case name == "h", name == "help":
+			kind = fullHelp
+		}
+	}
+	return kind
+}
+
+// programHelp returns the help text of zodbrepl itself.
+func programHelp() string {
+	var b strings.Builder
+	b.WriteString(`NAME:
+   zodbrepl - backup and replication for ZODB
+
+USAGE:
+   zodbrepl COMMAND [options]
+
+   zodbrepl COMMAND -h shows an example and the common options of a command.
+   zodbrepl COMMAND --help shows all its options and its exit codes.
+   Options may also stand before the command, and after its arguments.
+
+COMMANDS:`)
+	for _, g := range commandGroups {
+		fmt.Fprintf(&b, "\n  %s:\n", g.Title)
+		for name := range strings.FieldsSeq(g.Names) {
+			fmt.Fprintf(&b, "   %-9s %s\n", name, FindCommand(name).Usage)
+		}
+	}
+	b.WriteString("   help, h   show this list, or the full help of a command\n")
+	return b.String()
+}
+
+// synopsis returns the form of the command line.
+func (c *Command) synopsis() string {
+	return strings.TrimSpace("zodbrepl " + c.Name + " [options] " + strings.Join(c.Arguments, " "))
+}
+
+// shortHelp returns the help text of a command that fits a screen.
+func (c *Command) shortHelp() string {
+	if c.OwnShortHelp != "" {
+		return c.OwnShortHelp
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "zodbrepl %s - %s\n\nUsage:\n   %s\n\nExample:\n%s\n\nCommon options:\n", c.Name, c.Usage,
+		c.synopsis(), indent(c.Example, 3))
+	flags := c.FlagsOf(c.Options())
+	for name := range strings.FieldsSeq(c.Usual) {
+		b.WriteString(OptionHelp(FindFlag(flags, name)))
+	}
+	fmt.Fprintf(&b, "\nzodbrepl %s --help shows the details, all options and the exit codes.\n", c.Name)
+	return b.String()
+}
+
+// help returns the help text of a command, complete. cli would print each option and its description on one
+// line, however long.
+func (c *Command) help() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "NAME:\n   zodbrepl %s - %s\n\nUSAGE:\n   %s\n\nDESCRIPTION:\n%s\n\nOPTIONS:\n", c.Name, c.Usage,
+		c.synopsis(), indent(c.Description(), 3))
+	own, grouped := c.groupedFlags()
+	help := &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show this help; -h shows a summary"}
+	for _, f := range append(own, help) {
+		b.WriteString(OptionHelp(f))
+	}
+	for i, flags := range grouped {
+		if len(flags) > 0 {
+			fmt.Fprintf(&b, "\n  %s:\n", OptionGroups[i].Title)
+		}
+		for _, f := range flags {
+			b.WriteString(OptionHelp(f))
+		}
+	}
+	return b.String()
+}
+
+// OptionHelp returns the lines of one option.
+func OptionHelp(f cli.Flag) string {
+	usage, placeholder := UsageOf(f)
+	switch text := f.(cli.DocGenerationFlag).GetDefaultText(); text {
+	case "", "false", "0", "0s":
+	default:
+		usage += " (default: " + strings.Trim(text, `"`) + ")"
+	}
+	long, short := namesOf(f)
+	name := "    --" + long
+	if short != "" {
+		name = "-" + short + ", --" + long
+	}
+	name = "   " + strings.TrimRight(name+" "+placeholder, " ")
+	lines := ui.Wrap(usage, HelpWidth-optionColumn)
+	if len(name)+2 > optionColumn {
+		return name + "\n" + indent(strings.Join(lines, "\n"), optionColumn) + "\n"
+	}
+	text := indent(strings.Join(lines, "\n"), optionColumn)
+	return name + text[len(name):] + "\n"
+}
+
+// UsageOf returns the description of an option, and the placeholder in it for the value, "" if there is none.
+func UsageOf(f cli.Flag) (usage, placeholder string) {
+	before, rest, _ := strings.Cut(f.(cli.DocGenerationFlag).GetUsage(), "`")
+	placeholder, after, _ := strings.Cut(rest, "`")
+	return before + placeholder + after, placeholder
+}
+
+// indent puts n spaces before each line that is not empty.
+func indent(text string, n int) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		if line != "" {
+			lines[i] = strings.Repeat(" ", n) + line
+		}
+	}
+	return strings.Join(lines, "\n")
+}

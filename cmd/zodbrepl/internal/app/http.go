@@ -1,0 +1,79 @@
+package app
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/cmd/zodbrepl/internal/web"
+	"zodbrepl/internal/fault"
+)
+
+// HTTPOptions are the options of a command that answers over HTTP.
+type HTTPOptions struct {
+	HTTP, HTTPUsers, TlsCert, TlsKey string
+	HTTPNames                        []string
+}
+
+// HTTPFlags returns the flags, with the default and the description of --http.
+func (o *HTTPOptions) HTTPFlags(address, usage string) []cli.Flag {
+	return []cli.Flag{
+		TextFlag(&o.HTTP, "http", address, usage),
+		&cli.GenericFlag{Value: (*List)(&o.HTTPNames), Name: "http-name", Usage: "also accept requests for the host " +
+			"`NAME`; may be repeated. The IP addresses and name of this host, and localhost, are accepted"},
+		TextFlag(&o.HTTPUsers, "http-users", "", "require a user and password from `FILE`, made with htpasswd -B; "+
+			"without a login, /healthz and /role return only the status code"),
+		TextFlag(&o.TlsCert, "tls-cert", "",
+			"use TLS with the certificate in `FILE` (PEM), which may be renewed at any time"),
+		TextFlag(&o.TlsKey, "tls-key", "", "the `FILE` with the key of the certificate"),
+	}
+}
+
+// ServeHTTP answers until stop is called. It does nothing without an address.
+func (o *HTTPOptions) ServeHTTP(ctx context.Context, command string, h http.Handler, log *slog.Logger) (stop func(),
+	err error) {
+	if o.HTTP == "" {
+		return func() {}, nil
+	}
+	w := web.Options{Names: o.HTTPNames, Users: o.HTTPUsers, Cert: o.TlsCert, Key: o.TlsKey,
+		Open: []string{"/healthz", "/role"}, Log: log}
+	if (w.Cert == "") != (w.Key == "") {
+		return nil, fault.New(fault.Usage, "%s: --tls-cert and --tls-key must be given together", command)
+	}
+	if w.Address, err = TcpAddress(command, "http", o.HTTP); err != nil {
+		return nil, err
+	}
+	if stop, err = web.Serve(ctx, h, w); err != nil {
+		return nil, fault.New(nil, "").Because(err).Keeping("%s was not started", command)
+	}
+	return stop, nil
+}
+
+// TcpAddress returns the address that an option names.
+func TcpAddress(command, option, address string) (string, error) {
+	host, port, err := net.SplitHostPort(withColon(address))
+	if err != nil {
+		return "", fault.New(fault.Usage, "%s: --%s %q is not HOST:PORT or :PORT", command, option, address)
+	}
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 && port != "0" {
+		return "", fault.New(fault.Usage,
+			"%s: --%s %q: the port must be a number up to 65535", command, option, address)
+	}
+	if host == "" {
+		host = "127.0.0.1" // all interfaces must be asked for: 0.0.0.0 or [::]
+	}
+	return net.JoinHostPort(host, port), nil
+}
+
+// withColon returns :PORT for a port alone, and any other address as it is.
+func withColon(address string) string {
+	if address != "" && strings.Trim(address, "0123456789") == "" {
+		return ":" + address
+	}
+	return address
+}

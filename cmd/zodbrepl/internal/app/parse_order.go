@@ -1,0 +1,198 @@
+package app
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/legacy"
+)
+
+// phrase is an argument of a command line, or an option with its value.
+type phrase struct {
+	kind  phraseKind
+	name  string // the long name of an option that the command has
+	words []string
+}
+
+type phraseKind int
+
+const (
+	argumentPhrase   phraseKind = iota
+	switchPhrase                // an option that takes no value, and has none
+	valuePhrase                 // an option with its value
+	incompletePhrase            // an option whose value is missing, as it is the last word
+	unknownPhrase               // an option that the command does not have
+	helpPhrase
+)
+
+func IsOption(word string) bool { return len(word) > 1 && word[0] == '-' }
+
+// phrasesOf groups words by the rules of package flag, except that only "--" ends the options.
+func phrasesOf(words []string, flags []cli.Flag) (phrases []phrase) {
+	for ended := false; len(words) > 0; {
+		p := phrase{words: words[:1]}
+		if !ended && words[0] == "--" {
+			ended, words = true, words[1:]
+			continue
+		}
+		if !ended && IsOption(words[0]) {
+			p = leadingOption(words, flags)
+		}
+		phrases, words = append(phrases, p), words[len(p.words):]
+	}
+	return phrases
+}
+
+func leadingOption(words []string, flags []cli.Flag) phrase {
+	name, _, hasValue := strings.Cut(strings.TrimLeft(words[0], "-"), "=")
+	f := FindFlag(flags, name)
+	if f == nil && !hasValue && (name == "h" || name == "help") {
+		return phrase{kind: helpPhrase, words: words[:1]}
+	} else if f == nil {
+		return phrase{kind: unknownPhrase, words: words[:1]}
+	}
+	switch name, _ = namesOf(f); {
+	case hasValue:
+		return phrase{valuePhrase, name, words[:1]}
+	case !f.(cli.DocGenerationFlag).TakesValue():
+		return phrase{switchPhrase, name, words[:1]}
+	case len(words) == 1:
+		return phrase{incompletePhrase, name, words}
+	}
+	return phrase{valuePhrase, name, words[:2]}
+}
+
+// CommandFirst returns a command line with the name of its command, if it has one, in args[1].
+func CommandFirst(args []string) []string {
+	if filepath.Base(args[0]) == "repozo" { // through a link of this name, the program is repozo
+		return slices.Concat([]string{"zodbrepl", "repozo"}, args[1:])
+	}
+	if len(args) > 2 && args[1] == "--" {
+		args = slices.Concat(args[:1], args[2:])
+	}
+	if len(args) < 2 || !IsOption(args[1]) {
+		return args
+	}
+	// A value may be the name of a command too, so one that has all the options before it takes precedence. Any other
+	// is chosen only to report the option that it does not have.
+	for _, accepted := range []phraseKind{valuePhrase, unknownPhrase} {
+		for i := 1; i < len(args); i++ {
+			name := args[i : i+1]
+			if args[i] == "--version" {
+				name = []string{"version", "--short"}
+			}
+			if c := FindCommand(name[0]); c != nil && c.OwnShortHelp == "" {
+				if options, kind := leadingOptions(phrasesOf(args[1:i], c.AcceptedFlags())); kind == accepted {
+					return slices.Concat(args[:1], name, options, args[i+1:])
+				}
+			}
+		}
+	}
+	return args
+}
+
+// leadingOptions returns the words of the phrases before a command, and the kind of the first that cannot stand there;
+// valuePhrase if all can.
+func leadingOptions(phrases []phrase) (words []string, kind phraseKind) {
+	kind = valuePhrase
+	for i, p := range phrases {
+		fits := p.kind == switchPhrase || p.kind == helpPhrase || isValueOfSwitch(phrases, i)
+		if words = append(words, p.words...); kind == valuePhrase && !fits {
+			kind = p.kind
+		}
+	}
+	return words, kind
+}
+
+// AcceptedFlags returns the flags of a command in all their spellings.
+func (c *Command) AcceptedFlags() []cli.Flag {
+	flags := c.FlagsOf(c.Options())
+	return append(flags, c.aliasFlags(flags)...)
+}
+
+// isValueOfSwitch reports whether a phrase is the second word of something like "--dry-run false".
+func isValueOfSwitch(phrases []phrase, i int) bool {
+	return i > 0 && phrases[i].kind == argumentPhrase && phrases[i-1].kind == switchPhrase &&
+		HasWord("true yes on 1 "+wordsForOff, strings.ToLower(phrases[i].words[0]))
+}
+
+const wordsForOff = "false no off 0"
+
+// optionsFirst returns the words after the name of the command for cli, which stops at the first argument.
+func (c *Command) optionsFirst(words []string, flags []cli.Flag) ([]string, error) {
+	phrases := phrasesOf(words, flags)
+	if c.endsWithFile(words, phrases) {
+		return words, nil
+	}
+	takesFile := len(c.Arguments) > 0 || legacy.OptionOfArgument(c.Name) != ""
+	var options, arguments []string
+	for i, p := range phrases {
+		switch word := p.words[0]; {
+		case p.kind != argumentPhrase:
+			options = append(options, p.words...)
+		case isValueOfSwitch(phrases, i) && !(takesFile && IsPresent(word)):
+			option, advice := phrases[i-1].words[0], "to turn it on, give %s alone"
+			if HasWord(wordsForOff, strings.ToLower(word)) {
+				advice = "to turn it off, give %s=false"
+			}
+			return nil, fault.New(fault.Usage, "command line: %s takes no value, got %q", option, word).
+				Remedy(advice, option)
+		default:
+			arguments = append(arguments, word)
+		}
+	}
+	// cli would take an argument for the topic of the help, or for the missing value.
+	takesNext := func(p phrase) bool { return p.kind == helpPhrase || p.kind == incompletePhrase }
+	if slices.ContainsFunc(phrases, takesNext) {
+		return options, nil
+	}
+	return slices.Concat(options, []string{"--"}, arguments), nil
+}
+
+// endsWithFile reports whether the second of two arguments is a file whose name begins with a dash: "diff a.fs -b.fs".
+func (c *Command) endsWithFile(words []string, phrases []phrase) bool {
+	for _, p := range phrases {
+		if p.kind == argumentPhrase {
+			break
+		}
+		words = words[len(p.words):]
+	}
+	return len(c.Arguments) == 2 && len(words) == 2 && IsOption(words[1]) && IsPresent(words[1])
+}
+
+func IsPresent(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// withoutCommand returns the words for cli if commandFirst has found no command: the request for help, the unknown
+// command or the unknown option, without the options before it.
+func withoutCommand(words []string) ([]string, error) {
+	if len(words) == 0 || !IsOption(words[0]) || words[0] == "--" {
+		return words, nil
+	}
+	var flags []cli.Flag
+	for _, c := range AllCommands {
+		flags = append(flags, c.AcceptedFlags()...)
+	}
+	for rest := words; len(rest) > 0; {
+		p := leadingOption(rest, flags)
+		switch c := FindCommand(rest[0]); {
+		case rest[0] == "--":
+		case c != nil && c.OwnShortHelp != "":
+			return nil, fault.New(fault.Usage, "command line: %s takes its options after its name", c.Name).
+				Remedy("zodbrepl %s --help shows them", c.Name)
+		case c != nil: // for that command, it is the value of the option before it
+		case !IsOption(rest[0]), p.kind == unknownPhrase, p.kind == helpPhrase:
+			return rest, nil
+		}
+		rest = rest[len(p.words):]
+	}
+	return nil, fault.New(fault.Usage, "command line: options, but no command").
+		Remedy("zodbrepl --help lists the commands")
+}

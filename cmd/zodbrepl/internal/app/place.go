@@ -1,0 +1,148 @@
+package app
+
+import (
+	"context"
+	"io"
+	"io/fs"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/timeout"
+	"zodbrepl/transport"
+)
+
+// placeOptions are the options of a command that opens a place, which may be on another host.
+type placeOptions struct {
+	acceptNewHostKey      bool
+	SSHCommand, LimitRate Optional
+}
+
+// WithPlace adds the flags of placeOptions to those of a command, and those of the log: whatever opens a place logs.
+func (c *Common) WithPlace(flags ...cli.Flag) []cli.Flag {
+	return slices.Concat(flags, []cli.Flag{
+		BoolFlag(&c.acceptNewHostKey, "accept-new-host-key",
+			"accept the key of a host that is not in known_hosts yet, and add it there"),
+		OptionalFlag(&c.SSHCommand, "ssh-command",
+			"reach sftp:// through `COMMAND` (ssh, perhaps with options) instead of the built-in SSH"),
+		OptionalFlag(&c.LimitRate, "limit-rate",
+			"send or receive at most `RATE` bytes a second at each repository or target: 200000, 500K, 2M"),
+		c.KeyFlag(),
+	}, logFlags(&c.OutputOptions))
+}
+
+// Connect returns the options for transport.
+func (c *Common) Connect(log *slog.Logger) (o transport.Options, err error) {
+	o.Log, o.SSH.AcceptNew, o.SSH.Command = log, c.acceptNewHostKey, strings.TrimSpace(c.SSHCommand.Text)
+	if c.SSHCommand.Given && o.SSH.Command == "" {
+		return o, fault.New(fault.Usage, "%s: --ssh-command is empty", c.Command).
+			Remedy("to use the built-in SSH, omit --ssh-command\notherwise give a command: --ssh-command ssh")
+	}
+	if c.LimitRate.Given {
+		if o.LimitRate, err = transport.ParseRate(c.LimitRate.Text); err != nil {
+			return o, fault.New(fault.Usage, "%s: --limit-rate %q", c.Command, c.LimitRate.Text).Because(err).
+				Remedy("give bytes a second: 200000, 500K, 2M")
+		}
+	}
+	return o, nil
+}
+
+// Open returns the place at where.
+func (c *Common) Open(where string, log *slog.Logger) (backend.Place, error) {
+	o, err := c.Connect(log)
+	if err != nil {
+		return nil, err
+	}
+	return transport.OpenWith(where, o)
+}
+
+// OpenUnsealed is open for a command that reads transactions or blobs.
+func (c *Common) OpenUnsealed(where string, log *slog.Logger) (backend.Place, error) {
+	place, err := c.Open(where, log)
+	if err != nil {
+		return nil, err
+	}
+	if err := backend.RequireUnsealed(place); err != nil {
+		place.Close()
+		return nil, err
+	}
+	return place, nil
+}
+
+// ShortPatience is the timeout of a command for which a person waits. Tests change it.
+var ShortPatience = 10 * time.Second
+
+// OpenBriefly is open for such a command. One that asks repeatedly has probes, and others nil.
+func (c *Common) OpenBriefly(ctx context.Context, where site.Address, probes *timeout.Probes,
+	log *slog.Logger) (backend.Place, error) {
+	o, err := c.Connect(log)
+	if err != nil {
+		return nil, err
+	}
+	o.Timeout = ShortPatience
+	place, err := transport.OpenWith(where.String(), o)
+	dir := where.Local()
+	if err == nil && probes != nil && dir != "" && !probes.Responds(ctx, dir, ShortPatience) {
+		return unresponsive{place}, nil
+	}
+	return place, err
+}
+
+// unresponsive is a directory whose probe has timed out. It refuses at once to be read.
+type unresponsive struct{ backend.Place }
+
+func (u unresponsive) err() error {
+	return fault.New(fault.Unreachable, "%s is unresponsive", u).Remedy("check the mount and its file server")
+}
+
+// Abilities returns those of the place: see backend.AbilitiesOf.
+func (u unresponsive) Abilities() backend.Abilities { return backend.AbilitiesOf(u.Place) }
+
+// List implements backend.Source.
+func (u unresponsive) List(context.Context, string) ([]fs.DirEntry, error) { return nil, u.err() }
+
+// Open implements backend.Source.
+func (u unresponsive) Open(context.Context, string) (io.ReadCloser, error) { return nil, u.err() }
+
+// LocalRepository returns the repository of a command that reads or writes it on this host. A URL is no path: it would
+// name a directory on the same disk.
+func LocalRepository(a site.Address) (backend.Dir, error) {
+	where := a.String()
+	if !a.IsURL {
+		return backend.Dir(where), nil
+	}
+	if err := transport.CheckTarget(where); err != nil {
+		return "", err
+	}
+	if a.Local() != "" {
+		return backend.Dir(a.Local()), nil
+	}
+	if a.IsBucket || a.Key != "" {
+		return "", fault.New(fault.Usage, "the repository %s is not a plain directory: only a target can be "+
+			"a bucket, or encrypted", where).Keeping("nothing was done").
+			Remedy("give a local directory as the repository, and the URL to backup --target or ship --target\n" +
+				"if the repository was lost, give an empty directory: backup --target continues the target's history")
+	}
+	return "", fault.New(fault.Usage, "the repository %s is on another host", where).Keeping("nothing was done").
+		Remedy("to send backups there, give a local directory as the repository, and the URL to backup --target or " +
+			"ship --target\n" +
+			"to copy that repository here, run ship --all on its host, with a directory of this host as the target")
+}
+
+func CheckTargets(targets []site.Address) error {
+	for i, t := range targets {
+		if err := transport.CheckTarget(t.String()); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(targets[:i], t.Is) {
+			return fault.New(fault.Usage, "target %s is given twice", t).Keeping("nothing was done")
+		}
+	}
+	return nil
+}

@@ -1,0 +1,198 @@
+package app
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"log/slog"
+	"os"
+	"runtime"
+
+	"zodbrepl/cmd/zodbrepl/internal/config"
+	"zodbrepl/cmd/zodbrepl/internal/journald"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/notify"
+)
+
+// Request is a command line whose options are resolved.
+type Request struct {
+	CommandLine
+	Stdout, stderr io.Writer
+	// Options are those of the only database. With several, they have the command line and the environment alone.
+	Options Options
+	Jobs    []Job // one for each database
+	// isService: the command runs until it is stopped.
+	IsService bool
+}
+
+// Job is the work of a command on one database.
+type Job struct {
+	Storage string // the name of the database if it is one of several
+	Options Options
+	// Unresolved is an error in the settings, and invalid one in the resolved options. Neither hinders another job.
+	Unresolved, Invalid error
+}
+
+// NewRequest parses a command line and resolves its options. The request is never nil, so that it can print the error.
+func NewRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r *Request, err error) {
+	r = &Request{Stdout: stdout, stderr: stderr}
+	if r.CommandLine, err = Parse(args, stdout, stderr); err != nil || r.Command == nil {
+		return r, err
+	}
+	v, err := r.NewValues()
+	r.Options, r.IsService = v.options, r.Command.Is.Has(ForAll) || v.options.Mode().Service
+	if err = cmp.Or(err, WorksOn(runtime.GOOS, r.Command, os.Geteuid())); err != nil {
+		return r, err
+	}
+	if err := r.refuseMomentAsHook(); err != nil {
+		return r, err
+	}
+	copied := *r
+	resolved, err := ui.Interruptible(ctx, func() (*Request, error) { return &copied, copied.resolve(v) })
+	if resolved == nil {
+		r.Options = nil // they are still being set
+		return r, err
+	}
+	if err == nil {
+		err = resolved.nameNode()
+	}
+	return resolved, err
+}
+
+// resolve adds the environment and the configuration to the options, and makes the jobs.
+func (r *Request) resolve(v *Values) error {
+	several, err := v.Configure()
+	if o, ok := v.options.(completer); ok && err == nil {
+		err = o.Complete(r.CommandLine)
+	}
+	if err = cmp.Or(err, v.finish()); err != nil {
+		return err
+	}
+	if several == nil {
+		r.Jobs = []Job{{Options: v.options, Invalid: r.validate(v)}}
+		return nil
+	}
+	if !r.Command.Takes(len(r.Arguments)) {
+		return r.checkArguments(v)
+	}
+	at := &sharedMoment{}
+	for _, storage := range several {
+		j := r.jobFor(v.options.Shared().File, storage)
+		j.Options.Shared().moment, r.Jobs = at, append(r.Jobs, j)
+	}
+	sharePings(r.Jobs)
+	return v.options.Shared().checkShared()
+}
+
+// NewValues returns the options that the command line alone gives.
+func (r *Request) NewValues() (*Values, error) {
+	v, err := r.Command.NewValues(r.Given...)
+	v.options.Shared().Arguments = r.Arguments
+	return v, err
+}
+
+// jobFor returns the job for one of several databases.
+func (r *Request) jobFor(file *configFile, storage config.Storage) Job {
+	v, err := r.NewValues()
+	j := Job{Storage: storage.Name, Options: v.options}
+	j.Unresolved = cmp.Or(err, v.setFromEnvironment(), v.setStorage(file, storage), v.finish())
+	if !r.Command.Is.Has(ForAll) { // its one command line is for databases in different modes
+		j.Invalid = r.validate(v)
+	}
+	return j
+}
+
+func (r *Request) validate(v *Values) error {
+	return cmp.Or(r.checkArguments(v), r.CheckUsed(v), v.options.Shared().checkShared())
+}
+
+func (r *Request) IsForSeveral() bool { return len(r.Jobs) > 1 }
+
+// Console returns that of the request as a whole.
+func (r *Request) Console() *ui.Console {
+	c := &ui.Console{Stdout: r.Stdout, Stderr: r.stderr}
+	if r.Options != nil {
+		c.OutputOptions = r.Options.Shared().OutputOptions
+	}
+	return c
+}
+
+// Fail prints an error that no job has printed, and returns it.
+func (r *Request) Fail(ctx context.Context, err error) error {
+	if err == nil || isShown(err) {
+		return err
+	}
+	err = fault.Stopped(ctx, err)
+	r.Console().PrintError(explain(err, r.words[1], r.Options))
+	return err
+}
+
+// action is the work of a job. It returns the result for the hooks, as --json prints it; nil: there is none.
+type action func(context.Context, Options, *ui.Console) (any, error)
+
+// run does the work between the hooks, and prints its error.
+func (j Job) run(ctx context.Context, stdout, stderr io.Writer, do action) error {
+	o := j.Options.Shared()
+	out := &ui.Console{OutputOptions: o.OutputOptions, Stdout: stdout, Stderr: stderr, Storage: j.Storage}
+	if j.Unresolved != nil {
+		out.PrintError(explain(j.Unresolved, o.Command, j.Options))
+		return &shownError{j.Unresolved}
+	}
+	byCron := o.Is.Has(Notifies) && !ui.IsTerminal(stderr) && notify.ByCron()
+	out = Notifying(*out, ctx, j.Options, byCron)
+	defer ui.WarnOfForeignFiles(out.Logger())()
+	err := j.Invalid
+	if err == nil {
+		err = WithHooks(ctx, j.Options, out, func() (any, error) { return do(ctx, j.Options, out) })
+	}
+	failure := journald.At(stderr, slog.LevelError)
+	if isShown(err) {
+		out.Notifier.End(ctx, err, failure, nil)
+		return err
+	}
+	err = fault.Stopped(ctx, err)
+	out.Notifier.End(ctx, err, failure, func(err error) string {
+		return out.ErrorText(explain(err, o.Command, j.Options))
+	})
+	if err != nil {
+		return &shownError{err}
+	}
+	return nil
+}
+
+// Each returns the run of a command that calls its function for each database.
+func Each[O Options](do func(context.Context, O, *ui.Console) error) func(context.Context, *Request) error {
+	return EachWithResult(func(ctx context.Context, o O, out *ui.Console) (any, error) { return nil, do(ctx, o, out) })
+}
+
+// EachWithResult is each for a command whose hooks receive its result.
+func EachWithResult[O Options](do func(context.Context, O, *ui.Console) (any, error)) func(context.Context,
+	*Request) error {
+	return func(ctx context.Context, r *Request) error { return r.ForEach(ctx, ActionOf(do)) }
+}
+
+func ActionOf[O Options](do func(context.Context, O, *ui.Console) (any, error)) action {
+	return func(ctx context.Context, o Options, out *ui.Console) (any, error) { return do(ctx, o.(O), out) }
+}
+
+// ForEach runs all jobs, and returns the gravest error.
+func (r *Request) ForEach(ctx context.Context, do action) error {
+	if !r.IsForSeveral() {
+		return r.Jobs[0].run(ctx, r.Stdout, r.stderr, do)
+	}
+	b := NewBatch(r)
+	b.Run(ctx, r.Jobs, do)
+	return b.End(ctx)
+}
+
+// Collect is for a command that works on all databases at once. It calls add with the options of each, in their
+// order, and prints the errors.
+func Collect[O Options](ctx context.Context, r *Request, add func(O, *ui.Console) error) error {
+	r.Options.Shared().parallel = 1
+	return Each(func(_ context.Context, o O, out *ui.Console) error { return add(o, out) })(ctx, r)
+}
+
+func (c *Common) NewProgress(out *ui.Console) *ui.StepProgress {
+	return &ui.StepProgress{Out: out, Command: c.Command}
+}

@@ -1,0 +1,146 @@
+package ui
+
+import (
+	"fmt"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"github.com/vbauerster/mpb/v8"
+	"github.com/vbauerster/mpb/v8/decor"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
+)
+
+// bars are the progress bars on a terminal, one below the other.
+type bars struct{ *mpb.Progress }
+
+// NewBars returns nil, for no bars, unless standard error is a terminal.
+func (c *Console) NewBars() *bars {
+	if !IsTerminal(c.Stderr) || c.JSON {
+		return nil
+	}
+	return &bars{mpb.New(mpb.WithOutput(FileOf(c.Stderr)), mpb.WithRefreshRate(barTick))}
+}
+
+// LogWriter writes log lines above the bars while bars are shown.
+func (b *bars) LogWriter(c *Console) io.Writer {
+	if b == nil {
+		return c.Stderr
+	}
+	return b.Progress
+}
+
+const barTick = 200 * time.Millisecond
+
+// Bar shows the progress of one piece of work, its rate and the remaining time.
+type Bar struct {
+	b      *mpb.Bar
+	before atomic.Value // the text before the bar, and the text after it
+	behind atomic.Value
+	rate   Rate
+}
+
+func (b *bars) Begin(name string) *Bar {
+	r := &Bar{}
+	r.before.Store("")
+	r.behind.Store("")
+	text := func(v *atomic.Value) decor.Decorator {
+		return decor.Any(func(decor.Statistics) string { return v.Load().(string) }, decor.WCSyncSpaceR)
+	}
+	r.b = b.AddBar(0, mpb.PrependDecorators(decor.Name(plain.Line(name), decor.WCSyncSpaceR), text(&r.before)),
+		mpb.AppendDecorators(decor.Percentage(decor.WCSyncSpace), text(&r.behind)))
+	return r
+}
+
+// Set updates the bar, at most once in barTick. One goroutine at a time may call it.
+func (r *Bar) Set(done, total int64, before func() string) {
+	now := time.Now()
+	if now.Sub(r.rate.last()) < barTick && done < total {
+		return
+	}
+	if before != nil {
+		r.before.Store(before())
+	}
+	r.behind.Store(r.rate.Add(now, done, total))
+	r.b.SetTotal(total, false)
+	r.b.SetCurrent(done)
+}
+
+// End removes the bars.
+func (b *bars) End(all ...*Bar) {
+	for _, r := range all {
+		r.b.Abort(true)
+	}
+	b.Wait()
+}
+
+// Rate measures the progress of the last seconds.
+type Rate struct {
+	marks []mark
+	text  func(n int64) string // nil: of bytes
+}
+
+type mark struct {
+	at   time.Time
+	done int64
+}
+
+const RateMarks = 25 // a mark at every barTick: five seconds
+
+func (r *Rate) last() time.Time {
+	if len(r.marks) == 0 {
+		return time.Time{}
+	}
+	return r.marks[len(r.marks)-1].at
+}
+
+// Add records progress and returns the rate and the remaining time as a text, or "" before they are known. Bytes that
+// were done before the first call do not count.
+func (r *Rate) Add(now time.Time, done, total int64) string {
+	if r.marks = append(r.marks, mark{now, done}); len(r.marks) > RateMarks {
+		r.marks = r.marks[1:]
+	}
+	first := r.marks[0]
+	moved, took := float64(done-first.done), now.Sub(first.at).Seconds()
+	if moved <= 0 || took <= 0 {
+		return ""
+	}
+	left := time.Duration(float64(total-done) / (moved / took) * float64(time.Second))
+	text := r.text
+	if text == nil {
+		text = units.Bytes
+	}
+	return " " + text(int64(moved/took)) + "/s, " + left.Round(time.Second).String() + " left"
+}
+
+// Progress shows a bar on a terminal, and nothing elsewhere. Call done at the end.
+func (c *Console) Progress(what string) (tell backend.Progress, done func()) {
+	b := c.NewBars()
+	if b == nil {
+		return nil, func() {}
+	}
+	r := b.Begin(what)
+	return func(n, total int64) { r.Set(n, total, nil) }, func() { b.End(r) }
+}
+
+// SiteProgress is progress for a Data.fs and its blobs. Their bar is there when the first of them is.
+func (c *Console) SiteProgress(what string) (data backend.Progress, blobs func(done, total, bytes int64),
+	done func()) {
+	b := c.NewBars()
+	if b == nil {
+		return nil, nil, func() {}
+	}
+	all := []*Bar{b.Begin(what)}
+	data = func(n, total int64) { all[0].Set(n, total, nil) }
+	blobs = func(n, total, bytes int64) {
+		if len(all) == 1 {
+			all = append(all, b.Begin("blobs"))
+			all[1].rate.text = func(n int64) string { return fmt.Sprint(n) }
+		}
+		all[1].Set(n, total, func() string { return fmt.Sprintf("%d of %d, %s", n, total, units.Bytes(bytes)) })
+	}
+	return data, blobs, func() { b.End(all...) }
+}

@@ -1,0 +1,279 @@
+package content
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/units"
+	"zodbrepl/internal/zodb/pickle"
+)
+
+// File is an uploaded file, an image or a text.
+type File struct {
+	Field           string
+	Name, MediaType string // as the database has them; may be empty
+	Size            int64  // as the database states it; -1: it does not
+	// Blob has the content, unless its TID is 0.
+	Blob struct {
+		OID filestorage.OID
+		TID filestorage.TID
+	}
+
+	data   graph.Value // a string, or the reference to the first of a chain of them
+	isJSON bool        // data is any plain value
+}
+
+// IsBlob reports whether the content is in a blob, and not in records.
+func (f File) IsBlob() bool { return f.Blob.TID != 0 }
+
+var extensions = map[string]string{"text/html": ".html", "text/plain": ".txt", "text/x-python": ".py",
+	"text/x-web-markdown": ".md", "text/xml": ".xml", "text/css": ".css", "application/json": ".json",
+	"application/pdf": ".pdf", "image/png": ".png", "image/jpeg": ".jpg", "image/gif": ".gif",
+	"image/svg+xml": ".svg", "image/webp": ".webp"}
+
+// Extension returns the end of a suitable file name, with its dot; "" if none is known.
+func (f File) Extension() string {
+	if ext := path.Ext(f.Name); len(ext) > 1 && len(ext) <= 8 {
+		return ext
+	}
+	mediaType, _, _ := strings.Cut(f.MediaType, ";")
+	return extensions[mediaType]
+}
+
+var synonyms = strings.NewReplacer(".jpeg", ".jpg", ".html", ".htm")
+
+// HasExtension reports whether the end of a file name suits the file.
+func (f File) HasExtension(ext string) bool {
+	return ext != "" && synonyms.Replace(strings.ToLower(ext)) == synonyms.Replace(strings.ToLower(f.Extension()))
+}
+
+// String returns the type, the size, and the name or the beginning of the file.
+func (f File) String() string {
+	parts := []string{f.MediaType}
+	if f.Size >= 0 {
+		parts = append(parts, units.Bytes(f.Size))
+	}
+	if long, ok := f.data.V.(*pickle.Long); f.Name != "" {
+		parts = append(parts, "file "+strconv.Quote(f.Name))
+	} else if ok {
+		parts = append(parts, fmt.Sprintf("%.60q...", long.Head))
+	} else if f.data.V != nil {
+		parts = append(parts, Format(f.data, nil))
+	}
+	if f.IsBlob() {
+		parts = append(parts, fmt.Sprintf("blob with oid %#x", uint64(f.Blob.OID)))
+	}
+	return strings.TrimPrefix(strings.Join(parts, ", "), ", ")
+}
+
+// sources are the types that have their text in an attribute. The beginning of a class, or a portal_type, selects one.
+var sources = []struct{ kind, field, mediaType string }{
+	{"Products.PageTemplates.", "_text", "text/html"},
+	{"five.customerize.", "_text", "text/html"},
+	{"Products.PythonScripts.", "_body", "text/x-python"},
+	{"OFS.DTML", "raw", "text/html"},
+	{"Products.ZSQLMethods.", "src", "text/plain"},
+	{"Link", "remoteUrl", "text/plain"},
+}
+
+// mainFields are Plone's names of the field that is the item itself, by their precedence.
+var mainFields = []string{"file", "blocks", "text", "image"}
+
+// HasMainFile reports whether the first of the files is the item itself.
+func (it *Item) HasMainFile() bool {
+	return len(it.Files) == 1 || len(it.Files) > 1 && slices.Contains(mainFields, it.Files[0].Field)
+}
+
+func (it *Item) readFiles() {
+	if f, ok := it.fileOf(it.Value, true); ok {
+		it.Files = []File{f}
+		return
+	}
+	for _, s := range sources {
+		if strings.HasPrefix(it.Class(), s.kind) || it.Text("portal_type") == s.kind {
+			if f, ok := it.Field(s.field); ok {
+				f.MediaType = cmp.Or(it.Text("content_type"), s.mediaType)
+				it.Files = append(it.Files, f)
+			}
+		}
+	}
+	for _, a := range it.Attributes {
+		if a.isOwn() && a.Name != "_tree" {
+			it.addFile(a.Name, a.Value)
+		}
+	}
+	blocks, _ := it.Item("blocks")
+	if layout, ok := it.Item("blocks_layout"); ok && mayBeFilled(blocks) { // a page of Volto
+		both := &pickle.Object{Class: "dict", Items: []any{"blocks", blocks.V, "blocks_layout", layout.V}}
+		it.Files = append(it.Files, File{Field: "blocks", MediaType: "application/json", Size: -1,
+			data: it.Part(both), isJSON: true})
+	}
+	it.addArchetypes()
+	rank := func(f File) uint { return uint(slices.Index(mainFields, f.Field)) } // -1 is the last
+	slices.SortStableFunc(it.Files, func(a, b File) int { return cmp.Compare(rank(a), rank(b)) })
+}
+
+func mayBeFilled(dict graph.Value) bool {
+	_, refers := dict.Strong()
+	return refers || dict.Items() != nil
+}
+
+// addArchetypes adds the fields that Archetypes keeps among the annotations.
+func (it *Item) addArchetypes() {
+	annotations, ok := it.Item("__annotations__")
+	if !ok || it.Text("_at_uid") == "" {
+		return
+	}
+	err := it.walk.Aside().Entries(it.follow(annotations), nil, func(key any, v graph.Value) bool {
+		name, _ := key.(string)
+		if field, ok := strings.CutPrefix(name, "Archetypes.storage.AnnotationStorage-"); ok {
+			it.addFile(field, v)
+		}
+		return len(it.Files) < maxParts
+	})
+	it.Unread = cmp.Or(it.Unread, err)
+}
+
+// follow returns the state to which a value refers, and any other value as it is.
+func (it *Item) follow(x graph.Value) graph.Value {
+	oid, ok := x.Strong()
+	if !ok {
+		return x
+	}
+	x, err := it.walk.Aside().Object(oid)
+	it.Unread = cmp.Or(it.Unread, err)
+	return x
+}
+
+func (it *Item) addFile(field string, x graph.Value) {
+	oid, refers := x.Strong()
+	if f, ok := it.fileOf(it.follow(x), refers); ok {
+		if f.Field = field; refers {
+			it.use(oid)
+		}
+		it.Files = append(it.Files, f)
+	}
+}
+
+// fileOf recognizes a file. isState: the value is the whole state of its record.
+func (it *Item) fileOf(x graph.Value, isState bool) (f File, ok bool) {
+	f = File{Field: "data", Name: x.Text("filename"), Size: -1,
+		MediaType: x.Text("contentType", "content_type", "_mimeType", "mimetype")}
+	isBlob := func(x graph.Value) bool {
+		if x.Class() == "ZODB.blob.Blob" {
+			f.Blob.OID, f.Blob.TID = x.Record().OID, x.Record().TID
+			it.use(f.Blob.OID)
+		}
+		return f.IsBlob()
+	}
+	if isState && isBlob(x) {
+		return f, true
+	}
+	if holder, ok := x.Item("_raw_holder"); ok { // a RichTextValue
+		if oid, ok := holder.Strong(); ok {
+			it.use(oid)
+		}
+		f.data, _ = it.follow(holder).Item("value")
+		f.Size, ok = f.data.Size()
+		return f, ok
+	}
+	if _, isContent := x.Item("portal_type"); isContent && !strings.HasPrefix(x.Class(), "OFS.") {
+		return f, false
+	}
+	for _, name := range []string{"size", "_size"} {
+		stated, _ := x.Item(name)
+		if size, ok := stated.V.(int64); ok && size >= 0 {
+			f.Size = size
+		}
+	}
+	_, isOfZope := x.Item("content_type")
+	_, isOfPlone := x.Item("contentType")
+	for _, f.Field = range []string{"_blob", "blob", "raw", "_data", "data"} {
+		f.data, _ = x.Item(f.Field)
+		_, refers := f.data.Strong()
+		_, isString := f.data.Size()
+		if strings.HasSuffix(f.Field, "blob") {
+			ok = refers && isBlob(it.follow(f.data))
+		} else {
+			ok = (isString || refers) && f.Size >= 0 && (isOfZope || isOfPlone || f.MediaType != "")
+		}
+		if ok {
+			if size, isString := f.data.Size(); isString { // Archetypes counts characters
+				f.Size = size
+			}
+			if f.IsBlob() {
+				f.data = graph.Value{} // it would keep the outline in memory
+			}
+			return f, true
+		}
+	}
+	return f, false
+}
+
+// Field returns one of Fields.
+func (it *Item) Field(name string) (f File, ok bool) {
+	for f := range it.Fields {
+		if f.Field == name {
+			return f, true
+		}
+	}
+	return f, false
+}
+
+// Fields iterates over the files, and then over the other attributes that are strings.
+func (it *Item) Fields(yield func(File) bool) {
+	for _, f := range it.Files {
+		if !yield(f) {
+			return
+		}
+	}
+	for _, a := range it.Attributes {
+		size, ok := a.Size()
+		if ok && !slices.ContainsFunc(it.Files, func(f File) bool { return f.Field == a.Name }) &&
+			!yield(File{Field: a.Name, Size: size, data: a.Value}) {
+			return
+		}
+	}
+}
+
+// Write writes a file that is not a blob. Text is UTF-8, as in the record.
+func (f File) Write(w *graph.Walk, to io.Writer) error {
+	if f.isJSON {
+		return writeJSON(w, to, f.data)
+	}
+	if _, ok := f.data.Size(); ok {
+		return w.WriteString(to, f.data)
+	}
+	var seen filestorage.Index
+	for next := f.data; next.V != nil; { // Zope's Pdata, and Plone's FileChunk
+		oid, ok := next.Strong()
+		if _, again := seen.Get(oid); again || !ok {
+			return fault.New(fault.Corrupt, "the part of the file with oid %s leads to no new part", next.Record().OID)
+		}
+		seen.Set(oid, 1)
+		chunk, err := w.Object(oid)
+		if err != nil {
+			return err
+		}
+		data, ok := chunk.Item("data")
+		if !ok {
+			data, _ = chunk.Item("_data")
+		}
+		if _, ok := data.Size(); !ok {
+			return fault.New(nil, "the object with oid %s (%s) is no known part of a file", oid, chunk.Class())
+		}
+		if err := w.WriteString(to, data); err != nil {
+			return err
+		}
+		next, _ = chunk.Item("next")
+	}
+	return nil
+}

@@ -1,0 +1,291 @@
+package browse
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/browse/content"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
+)
+
+// DumpOptions say what Dump writes, and where.
+type DumpOptions struct {
+	// Field selects a file or a string of the object, or else of each item below it. "": the known files.
+	Field string
+	// Output is a new name, or a directory that gets one. With "", one file goes to Stdout.
+	Output string
+	Stdout io.Writer
+}
+
+// Dumped is the result of Dump.
+type Dumped struct {
+	Answer
+	Output    string `json:"output,omitempty"`
+	Field     string `json:"field,omitempty"` // "": the output is a directory
+	MediaType string `json:"media_type,omitempty"`
+	Files     int64  `json:"file_count"`
+	Size      int64  `json:"size_bytes"`
+	// Verified counts the files that match a hash of the backups.
+	Verified int64 `json:"verified_file_count"`
+	// Skipped are the first items that have no known file, and no members.
+	Skipped      []string `json:"skipped_paths"`
+	SkippedCount int64    `json:"skipped_count"`
+}
+
+// Dump writes a file of an object, or a directory with those of all items below it. A file that cannot be read is left
+// out of a directory. After an error there is no output.
+func Dump(ctx context.Context, r Request, o DumpOptions) (Dumped, error) {
+	r.UsesIndex = true
+	d := &dump{options: o, meter: meter{tell: r.Progress}, count: r.Count}
+	isInto := false
+	if o.Output != "" {
+		fi, err := os.Stat(o.Output)
+		isInto, d.Output = err == nil && fi.IsDir(), filepath.Clean(o.Output)
+		if err := checkOutput(r, d.Output, isInto); err != nil {
+			return Dumped{}, err
+		}
+	}
+	s := newSearch(r, &d.Answer)
+	s.goesOn = true
+	err := s.once(ctx, func(f *timeline.File, found *graph.Found) error {
+		d.file, d.view, d.isZope = f, found.View, found.IsZope
+		item := itemAt(found)
+		item.Name, item.Path = cmp.Or(item.Name, fmt.Sprintf("oid-%x", uint64(item.OID))), d.Name()
+		return d.run(ctx, item, isInto)
+	})
+	return d.Dumped, err
+}
+
+func checkOutput(r Request, output string, isInto bool) error {
+	dir := output
+	if !isInto {
+		dir = filepath.Dir(output)
+	}
+	if r.Repository != nil {
+		one, err1 := os.Stat(dir)
+		other, err2 := os.Stat(repository.DirectoryOf(r.Repository))
+		if err1 == nil && err2 == nil && os.SameFile(one, other) {
+			return fault.New(fault.Usage, "output %s is in the repository itself", output).
+				Remedy("give another directory with -o")
+		}
+	}
+	if isInto {
+		return nil
+	}
+	return CheckOutput(output)
+}
+
+type dump struct {
+	Dumped
+	options  DumpOptions
+	meter    meter
+	count    func(done, total int64)
+	visited  int64
+	unlisted error // why the last blobs were not looked up
+	file     *timeline.File
+	view     graph.View
+	isZope   bool
+	out      *Output
+	seen     filestorage.Index
+	pending  []task // of blobs, which are looked up together
+}
+
+// task is a file to write.
+type task struct {
+	content.File
+	path, dir, name, extension string
+	changed                    time.Time
+}
+
+func newTask(item Item, f content.File, isMain bool, dir string) task {
+	t := task{File: f, path: item.Path, dir: dir, name: item.Name, extension: f.Extension(),
+		changed: item.LastChange.Time}
+	if own := path.Ext(item.Name); !isMain {
+		t.name += "." + f.Field
+	} else if own != item.Name && len(own) <= 8 && (t.extension == "" || f.HasExtension(own)) {
+		t.name, t.extension = strings.TrimSuffix(item.Name, own), own
+	}
+	return t
+}
+
+func (d *dump) run(ctx context.Context, item Item, isInto bool) (err error) {
+	c := d.read(d.view.Walk(ctx), &item, d.isZope)
+	if c == nil {
+		return d.worst
+	}
+	f, isFile, err := d.choose(ctx, c)
+	if err != nil {
+		return err
+	}
+	t := task{name: item.Name}
+	if isFile {
+		t, d.Field, d.MediaType = newTask(item, f, true, "."), f.Field, f.MediaType
+	}
+	if d.Output == "" {
+		return d.print(ctx, t)
+	} else if isInto {
+		d.Output = filepath.Join(d.Output, SafeName(t.name, t.extension))
+	}
+	if d.out, err = BeginOutput(d.Output); err != nil {
+		return err
+	}
+	defer d.out.Close()
+	var name string
+	if isFile {
+		var unread error
+		name, unread, err = d.write(ctx, t, d.describe(ctx, t))
+		err = cmp.Or(err, unread)
+	} else if name, err = d.out.Mkdir(".", "top"); err == nil {
+		item.Name = "index"
+		if err = d.folder(ctx, item, name, 0); err == nil {
+			err = cmp.Or(d.add(ctx, item, c, name), d.flush(ctx))
+		}
+		if err == nil && d.Files == 0 && (d.SkippedCount > 0 || d.IsPartial) {
+			err = cmp.Or(d.worst, d.noFile(c, "neither it nor an item below it has "+d.wanted()))
+		}
+	}
+	if err = cmp.Or(ctx.Err(), err); err != nil {
+		return fault.New(nil, "").Because(err).Keeping("nothing was written")
+	}
+	return d.out.Publish(ctx, name)
+}
+
+// choose returns the file that is meant. isFile is false for a directory.
+func (d *dump) choose(ctx context.Context, c *content.Item) (f content.File, isFile bool, err error) {
+	isFolder := d.Output != "" && d.isFolder(ctx, c)
+	if field := d.options.Field; field != "" {
+		if f, isFile = c.Field(field); !isFile && !isFolder {
+			err = cmp.Or(c.Unread, d.noFile(c, "it does not have "+d.wanted()))
+		}
+		return f, isFile, err
+	}
+	i := slices.IndexFunc(c.Files, func(f content.File) bool { return f.HasExtension(filepath.Ext(d.Output)) })
+	switch {
+	case i < 0 && isFolder:
+		return f, false, nil
+	case c.Unread != nil: // that part may be the file
+		return f, false, fault.New(nil, "%s", d.Name()).Because(c.Unread).Keeping("nothing was written")
+	case c.Files == nil && d.isFolder(ctx, c):
+		return f, false, fault.New(fault.Usage, "%s is a folder", d.Name()).Remedy("name a new directory with -o")
+	case c.Files == nil:
+		return f, false, d.noFile(c, "it does not have "+d.wanted())
+	case !c.HasMainFile():
+		return f, false, d.noFile(c, "it has several files")
+	}
+	f = c.Files[max(i, 0)]
+	for _, other := range c.Files {
+		if other.Field != f.Field {
+			d.warn("it also has --field %s: %s", fault.Quote(other.Field), other)
+		}
+	}
+	return f, true, nil
+}
+
+// isFolder reports whether an item becomes a directory.
+func (d *dump) isFolder(ctx context.Context, c *content.Item) bool {
+	if c.IsContainer() || c.Files == nil {
+		for m := range d.view.Members(ctx, c.Record().OID, d.isZope) {
+			if !m.IsValue {
+				return true
+			}
+		}
+	}
+	return c.IsFolder() && c.Files == nil
+}
+
+func (d *dump) wanted() string {
+	if d.options.Field != "" {
+		return fmt.Sprintf("a file or a text in a field %q", d.options.Field)
+	}
+	return "a file or a text of a known type"
+}
+
+// noFile returns an error that lists the fields, the files first and then the longest strings.
+func (d *dump) noFile(c *content.Item, why string) error {
+	fields, next := slices.Collect(c.Fields), fault.Text("choose a field:")
+	slices.SortStableFunc(fields[len(c.Files):], func(a, b content.File) int { return cmp.Compare(b.Size, a.Size) })
+	for _, f := range fields[:min(len(fields), 20)] {
+		if next = fault.Stepf("%s\n--field %s", next, fault.Text(plain.Line(fault.Quote(f.Field)))); f.Size >= 0 {
+			next = fault.Stepf("%s  (%s)", next, fault.Text(units.Bytes(f.Size)))
+		}
+	}
+	if fields == nil {
+		next = fault.Text("show prints the attributes of an item, and --field NAME selects one")
+	}
+	return fault.New(nil, "cannot dump %s (%s): %s", d.Name(), c.Class(), why).Keeping("nothing was written").
+		Remedy("%s", next)
+}
+
+// folder writes the members of an item into a directory. Its error is one of writing.
+func (d *dump) folder(ctx context.Context, folder Item, dir string, depth int) error {
+	d.seen.Set(folder.OID, 1)
+	for m, err := range d.view.Members(ctx, folder.OID, d.isZope) {
+		if d.problem(folder.Path, err); err != nil {
+			continue
+		}
+		m.Name = nameOf(m)
+		item := Item{Name: m.Name, Path: graph.Join(folder.Path, m.Name), OID: m.OID}
+		if _, again := d.seen.Get(m.OID); m.IsValue {
+			d.warn("%s is left out: it is a plain value; show prints the oids of the objects in it", item.Path)
+		} else if again || !d.view.Contains(ctx, folder.OID, m, d.isZope) {
+			d.warn("%s is left out: it leads to an object that has its place elsewhere", item.Path)
+		} else if err := cmp.Or(ctx.Err(), d.member(ctx, item, dir, depth)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *dump) member(ctx context.Context, item Item, dir string, depth int) error {
+	if d.visited++; d.count != nil && d.visited%256 == 0 {
+		d.count(d.visited, max(d.visited+1, int64(d.view.Slots())))
+	}
+	c := d.read(d.view.Walk(ctx), &item, d.isZope)
+	switch {
+	case c == nil:
+		return nil
+	case !d.isFolder(ctx, c):
+		if d.filesOf(c) != nil || c.Unread != nil {
+			break
+		}
+		if d.SkippedCount++; d.SkippedCount <= listed {
+			d.Skipped = append(d.Skipped, item.Path)
+		}
+	case depth == maxDepth:
+		d.problem(item.Path, errTooDeep)
+	default:
+		inner, err := d.out.Mkdir(dir, item.Name)
+		if err == nil {
+			err = d.folder(ctx, item, inner, depth+1)
+		}
+		if dir, item.Name = inner, "index"; err != nil {
+			return err
+		}
+	}
+	return d.add(ctx, item, c, dir)
+}
+
+// filesOf returns the files of an item in a directory.
+func (d *dump) filesOf(c *content.Item) []content.File {
+	if d.options.Field == "" {
+		return c.Files
+	}
+	if f, ok := c.Field(d.options.Field); ok {
+		return []content.File{f}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+// Package browse answers questions about the content of a database at any moment: what a folder has or had, what an
+// object is and was, its files, and what takes the space.
+//
+//	listing, err := look.List(ctx, look.Request{Source: source, Path: "/Plone/news"}, print)
+//	err = cmp.Or(err, listing.Err())
+//
+// An error means that there is no answer. An answer that has left something out has problems, and its Err is not nil.
+// Only Dump writes, and only new files. Memory grows by at most 40 bytes for each object.
+package browse
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
+	"zodbrepl/internal/fault"
+)
+
+// MaxExpanded is the size to which a compressed record may expand, in bytes. It is a variable for tests.
+var MaxExpanded int64 = 1 << 30
+
+// Request names an object and its moment. Without IsExact, that is the newest one that has the object.
+type Request struct {
+	timeline.Source
+	Path string
+	OID  *filestorage.OID // in place of Path
+	// Since leaves out the transactions up to this one, of a question about a period.
+	Since filestorage.TID
+	// Count gets the progress of a walk, in objects. May be nil.
+	Count func(done, total int64)
+}
+
+// Origin is a Data.fs, or a chain of a repository.
+type Origin struct {
+	Data       string           `json:"data,omitempty"`
+	Repository string           `json:"repository,omitempty"`
+	Chain      repository.Stamp `json:"chain,omitempty"`
+}
+
+// Answer is what all results have.
+type Answer struct {
+	Origin
+	Path     string          `json:"path,omitempty"`
+	OID      filestorage.OID `json:"oid"`
+	LastTID  filestorage.TID `json:"last_tid"`
+	LastTime time.Time       `json:"last_time"`
+	// Removal is the next transaction, if that has taken the object from its path. It is empty if it is not known.
+	Removal   *Change  `json:"removed_by,omitempty"`
+	IsPartial bool     `json:"is_partial"`
+	Problems  []string `json:"problems"` // the first ones
+	Warnings  []string `json:"warnings"`
+
+	worst error
+}
+
+// Change is a transaction.
+type Change struct {
+	TID         filestorage.TID `json:"tid,omitzero"`
+	Time        time.Time       `json:"time,omitzero"`
+	User        string          `json:"user,omitempty"`
+	Description string          `json:"description,omitempty"`
+}
+
+// listed is how many problems an answer lists.
+const listed = 100
+
+// problem notes that something is left out. err may be nil.
+func (a *Answer) problem(where string, err error) {
+	if err == nil {
+		return
+	}
+	err = fault.New(nil, "%s", where).Because(err)
+	if a.IsPartial = true; a.worst == nil || errors.Is(err, fault.Corrupt) && !errors.Is(a.worst, fault.Corrupt) {
+		a.worst = err
+	}
+	if len(a.Problems) < listed && !slices.Contains(a.Problems, err.Error()) {
+		a.Problems = append(a.Problems, err.Error())
+	}
+}
+
+func (a *Answer) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); len(a.Warnings) < listed && !slices.Contains(a.Warnings, text) {
+		a.Warnings = append(a.Warnings, text)
+	}
+}
+
+// Err returns nil for a whole answer. It is of kind Corrupt if any problem is.
+func (a *Answer) Err() error {
+	if a.worst == nil {
+		return nil
+	}
+	return fault.New(nil, "the result is incomplete").Because(a.worst)
+}
+
+// Name returns the path, or else the oid.
+func (a *Answer) Name() string { return cmp.Or(a.Path, fmt.Sprintf("oid %#x", uint64(a.OID))) }
+
+// maxMeta bounds the user and the description of a Change, in characters.
+const maxMeta = 300
+
+func metaText(b []byte) string {
+	return fmt.Sprintf("%.*s", maxMeta, strings.TrimSpace(graph.Text(string(b))))
+}
+
+func (a *Answer) change(t filestorage.Transaction) Change {
+	user, description, _, err := t.Meta()
+	a.problem("", err)
+	return Change{t.TID, t.TID.Time(), metaText(user), metaText(description)}
+}
+
+// lastChange returns the transaction of the newest record that a walk has read.
+func (a *Answer) lastChange(w *graph.Walk) Change {
+	t, err := w.File().TransactionAt(int64(w.LastRecord().TxnPos))
+	if a.problem("", err); err != nil {
+		return Change{}
+	}
+	return a.change(t)
+}
+
+func tidText(tid filestorage.TID) string {
+	return fmt.Sprintf("transaction %s (%s)", tid, tid.Time().Local().Format(time.DateTime+" MST"))
+}

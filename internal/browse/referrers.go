@@ -1,0 +1,111 @@
+package browse
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
+	"zodbrepl/internal/fault"
+)
+
+// Place is where an object is.
+type Place struct {
+	OID   filestorage.OID `json:"oid"`
+	Class string          `json:"class,omitempty"`
+	// Path is its own, or with IsPart that of the item to which it belongs or, as garbage, has belonged.
+	Path      string `json:"path,omitempty"`
+	IsPart    bool   `json:"is_part"`
+	IsGarbage bool   `json:"is_garbage"`        // false also if that is not known
+	IsWeak    bool   `json:"is_weak,omitempty"` // of a referrer: it has only weak references to the object
+}
+
+// String returns the place without the oid and the class.
+func (p Place) String() string {
+	switch p.Path = graph.Typable(p.Path); {
+	case p.IsGarbage && p.Path == "":
+		return "no longer in use"
+	case p.IsGarbage:
+		return "no longer in use, and was in " + p.Path
+	case p.Path == "":
+		return "in an unknown place"
+	case p.IsPart:
+		return "a part of " + p.Path
+	}
+	return p.Path
+}
+
+func placeOf(ctx context.Context, m *graph.Map, oid filestorage.OID) (Place, error) {
+	s := m.Slot(oid)
+	path, err := m.Path(ctx, s)
+	r, _ := m.Load(oid) // an unreadable object has its place too
+	return Place{OID: oid, Class: r.Class.String(), Path: path, IsPart: m.Roles[s] != graph.Item,
+		IsGarbage: m.Roles[s] <= graph.Garbage && !m.HasUnread}, err
+}
+
+const maxReferrers = 1000
+
+// Referrers returns the objects that refer to one, and the way to it from the root. It reads every current record.
+func Referrers(ctx context.Context, r Request) (o Object, err error) {
+	s := newSearch(r, &o.Answer)
+	s.acceptsDamage = true
+	err = s.once(ctx, func(f *timeline.File, found *graph.Found) error {
+		o.readItem(ctx, f, found)
+		note := func(_ graph.Slot, r graph.Record) {
+			isStrong := slices.Contains(r.References, graph.Reference{OID: o.OID})
+			if isStrong || slices.Contains(r.References, graph.Reference{OID: o.OID, Weak: true}) {
+				if o.ReferrerCount++; o.ReferrerCount <= maxReferrers {
+					o.Referrers = append(o.Referrers, Place{OID: r.OID, IsWeak: !isStrong})
+				}
+			}
+		}
+		options := graph.MapOptions{Each: note}
+		if found.Path != "" {
+			options.Within = &found.Location
+		}
+		m, err := s.makeMap(ctx, found.View, options)
+		if err != nil {
+			return err
+		}
+		for slot := graph.Slot(1); int(slot) < len(m.Roles) && ctx.Err() == nil; slot++ {
+			if m.Roles[slot] == graph.Unclaimed {
+				r, err := m.Load(m.OID(slot))
+				o.problem("", err)
+				note(slot, r)
+			}
+		}
+		return o.place(ctx, m)
+	})
+	return o, err
+}
+
+// place completes the referrers, and adds the way: the items on it, and the parts after the last one.
+func (o *Object) place(ctx context.Context, m *graph.Map) (err error) {
+	if o.ReferrerCount > maxReferrers {
+		o.problem("", fault.New(nil, "only %d of %d referrers are listed", maxReferrers, o.ReferrerCount).
+			Remedy("those nearest to the root come first"))
+	}
+	for s, isPast := m.Slot(o.OID), false; m.Roles[s] >= graph.Part; s = m.From[s] {
+		isItem := m.Roles[s] == graph.Item
+		if isPast = isPast || isItem; isItem && len(o.Way) < 2*maxDepth || !isPast && len(o.Way) < maxDepth {
+			o.Way = append(o.Way, Place{OID: m.OID(s)})
+		} else if isItem || !isPast {
+			o.warn("the way from the root is too long to be shown in whole")
+		}
+	}
+	if slices.Reverse(o.Way); o.Way == nil {
+		err = m.ClaimGarbage(ctx)
+	}
+	for _, places := range [][]Place{o.Way, o.Referrers} {
+		for i, was := range places {
+			p, failed := placeOf(ctx, m, was.OID)
+			p.IsWeak = was.IsWeak
+			places[i], err = p, cmp.Or(err, failed)
+		}
+	}
+	p, failed := placeOf(ctx, m, o.OID)
+	o.Place = &p
+	return cmp.Or(err, failed)
+}

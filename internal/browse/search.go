@@ -1,0 +1,230 @@
+package browse
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/restore"
+)
+
+// ErrUnsearched is matched by the error of a search that has not found the object, and could not read all chains.
+var ErrUnsearched = errors.New("not searched")
+
+// search finds the object of a request, and says in the answer what it has found.
+type search struct {
+	Request
+	answer *Answer
+	path   *graph.Path // nil with an oid
+	// goesOn: without IsExact, the earlier chains are searched too.
+	goesOn bool
+	// acceptsDamage: an oid need not be readable.
+	acceptsDamage bool
+	missed        *graph.Found // the object before its removal, if the exact moment does not have it
+	read          []string     // the files that did not have it
+	isFound       bool
+	doubt         error // of Data.fs
+}
+
+func newSearch(r Request, a *Answer) *search {
+	s := &search{Request: r, answer: a}
+	if r.OID == nil {
+		s.path = graph.NewPath(r.Path)
+	}
+	s.Tell = func(line string) { // after a typing error, each chain is read in vain
+		if !s.isFound && s.read != nil {
+			r.Tell(fmt.Sprintf("%s does not have %s%s", s.read[len(s.read)-1], s.subject(), s.path.Hint()))
+		}
+		r.Tell(line)
+	}
+	return s
+}
+
+func (s *search) target() graph.Target {
+	if s.path == nil {
+		return graph.OID(*s.OID)
+	}
+	return s.path
+}
+
+func (s *search) subject() string {
+	if s.path == nil {
+		return fmt.Sprintf("an object with oid %#x", uint64(*s.OID))
+	}
+	return s.path.String()
+}
+
+func (s *search) origin(f *timeline.File) Origin {
+	if f.Chain == "" {
+		return Origin{Data: s.Data}
+	}
+	return Origin{Repository: s.Repository.String(), Chain: f.Chain}
+}
+
+// once calls use with the object.
+func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found) error) error {
+	var failed error
+	err := s.each(ctx, func(f *timeline.File, found *graph.Found) (more bool, _ error) {
+		if found != nil {
+			failed = use(f, found)
+		}
+		return false, nil
+	})
+	return cmp.Or(failed, err)
+}
+
+// each calls use with each file up to the one that has the object, and then while use returns true. found is nil for
+// all other files. An error after the object was found is a problem of the answer.
+func (s *search) each(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
+	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
+		f.MaxExpanded, s.doubt = MaxExpanded, cmp.Or(s.doubt, f.Doubt)
+		var found *graph.Found
+		if !s.isFound {
+			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || !s.goesOn) {
+				return false, err
+			}
+		}
+		if f.Damage != nil && s.isFound {
+			s.answer.problem("", fault.New(fault.Corrupt, "%s may have damaged records: %v", f.Scan.Name(), f.Damage).
+				Remedy("choose an earlier chain with --at: %s", fault.Run("list", "-r", s.Repository)))
+		}
+		more, err = use(f, found)
+		return more || !s.isFound, err
+	})
+	if errors.Is(err, restore.ErrMomentMissing) && (s.isFound || s.read != nil) { // no backup is older than Data.fs
+		err = nil
+	}
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case s.isFound:
+		s.answer.problem("", err)
+		s.answer.problem("", s.doubt)
+		return nil
+	case err != nil && s.read != nil:
+		return fault.New(ErrUnsearched, "%s does not have %s%s; the search has failed", s.read[0], s.subject(),
+			s.path.Hint()).Because(err)
+	}
+	return cmp.Or(err, s.notFound())
+}
+
+func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, error) {
+	found, err := f.Newest(ctx, s.target())
+	if err != nil && s.acceptsDamage && s.OID != nil {
+		found, err = &graph.Found{Location: graph.Location{Step: graph.Step{OID: *s.OID}}, View: f.View}, ctx.Err()
+	}
+	if err != nil {
+		return nil, err
+	}
+	if found == nil || found.Removal != nil && s.IsExact {
+		s.missed, s.read = found, append(s.read, f.Scan.Name())
+		return nil, nil
+	}
+	last, _, err := found.View.Last()
+	if err != nil {
+		return nil, err
+	}
+	a := s.answer
+	a.Origin, a.Path, a.OID, a.LastTID, a.LastTime = s.origin(f), found.Path, found.OID, last.TID, last.TID.Time()
+	if s.isFound = true; found.Removal != nil {
+		a.Removal = new(a.change(*found.Removal))
+	} else if s.read != nil {
+		a.Removal = &Change{}
+	}
+	if s.At.Named && last.TID != s.At.TID {
+		a.warn("no transaction has the tid %s: this is the state after the last earlier one", s.At.TID)
+	}
+	return found, nil
+}
+
+func (s *search) notFound() error {
+	where, when := cmp.Or(s.read...), ""
+	if len(s.read) != 1 && s.Repository != nil {
+		where = s.Repository.String()
+	}
+	if s.IsExact {
+		when = " at that recovery point"
+	}
+	e := fault.New(timeline.ErrNotFound, "%s does not have %s%s%s", where, s.subject(), when, s.path.Hint())
+	switch {
+	case s.doubt != nil:
+		return e.Because(s.doubt)
+	case s.missed != nil:
+		tid := s.missed.Removal.TID
+		return fault.New(timeline.ErrNotFound, "%s does not have %s%s: %s had removed it", where, s.subject(), when,
+			tidText(tid)).Remedy("give --at before:%s", tid)
+	case s.path == nil:
+		return e.Remedy("check the oid: it is hexadecimal")
+	case s.path.Holder != "":
+		return fault.New(nil, "%s is not an object, but an attribute of %s", s.path, s.path.Holder).
+			Remedy("give the path %s: show prints its attributes, and dump --field writes one",
+				fault.Text(fault.Quote(graph.Typable(s.path.Holder))))
+	case s.IsExact:
+		return e.Remedy("it may have been created later: omit --at, or check the path with ls of its folder\n" +
+			"if it was renamed or moved since, get its oid from show without --at, and give that as --oid")
+	case s.Repository == nil:
+		return e.Remedy("check the path: its spelling, and that it begins with the site, as in /Plone/news\n" +
+			"if it was removed before the last pack, read the backups with -r")
+	}
+	return e.Remedy("check the path: its spelling, and that it begins with the site, as in /Plone/news\n" +
+		"if it was removed, ls --deleted of its folder shows when")
+}
+
+// whyNoEarlier returns why a history ends at a pack. A chain that has lost a file is a problem of the answer.
+func (s *search) whyNoEarlier(ctx context.Context) string {
+	if s.Repository == nil {
+		return "a pack has removed them; -r reads the backups"
+	}
+	if c, err := catalog.Read(ctx, s.Repository, catalog.Options{}); err == nil {
+		lost := slices.Clone(c.Others)
+		for _, chain := range c.Stored {
+			lost = append(lost, chain.Problems...)
+		}
+		if len(lost) > 0 {
+			s.answer.problem("", fault.New(nil, "").Because(lost[0]).
+				Remedy("%s", fault.Run("verify", "-r", s.Repository)))
+		}
+	}
+	return "no earlier backup was read; if a target retains more, give it with -r"
+}
+
+// makeMap makes a map whose unreadable objects are problems of the answer.
+func (s *search) makeMap(ctx context.Context, v graph.View, o graph.MapOptions) (*graph.Map, error) {
+	var oids []filestorage.OID
+	var errs []error
+	o.Progress, o.Unread = s.Count, func(oid filestorage.OID, err error) {
+		if len(oids) < listed {
+			oids, errs = append(oids, oid), append(errs, err)
+		}
+	}
+	m, err := v.Map(ctx, o)
+	for i := 0; i < len(oids) && err == nil; i++ {
+		path, _ := m.Path(ctx, m.Slot(oids[i])) // the error has the oid
+		s.answer.problem(path, errs[i])
+	}
+	return m, err
+}
+
+// withPath returns an item that was found by its oid as if it was found by its path, and any other object as it is.
+func (s *search) withPath(ctx context.Context, found *graph.Found) *graph.Found {
+	if found.Path != "" {
+		return found
+	}
+	m, err := found.View.Map(ctx, graph.MapOptions{NoParts: true, Progress: s.Count})
+	if err != nil {
+		return found
+	}
+	path, _ := m.Path(ctx, m.Slot(found.OID))
+	if at, _ := found.View.Locate(ctx, graph.NewPath(path)); at != nil && at.OID == found.OID {
+		s.path, s.answer.Path, at.Removal = graph.NewPath(path), path, found.Removal
+		return at
+	}
+	return found
+}

@@ -1,0 +1,64 @@
+package browse
+
+import (
+	"context"
+	"slices"
+
+	"zodbrepl/internal/browse/content"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
+	"zodbrepl/internal/fault"
+)
+
+// Object is the result of Show, History and Referrers.
+type Object struct {
+	Answer
+	Item       Item        `json:"item"`
+	Attributes []Attribute `json:"attributes,omitempty"`
+	Revisions  []Revision  `json:"revisions,omitempty"`
+	Place      *Place      `json:"place,omitempty"`
+	// Way leads from the root to the object, and is empty for garbage.
+	Way           []Place `json:"way_from_root,omitempty"`
+	Referrers     []Place `json:"referrers,omitempty"`
+	ReferrerCount int64   `json:"referrer_count,omitempty"`
+}
+
+// Attribute has a value for people: see content.Format.
+type Attribute struct {
+	Name  string `json:"name"`
+	Value string `json:"value"`
+}
+
+// Show returns the attributes of an object.
+func Show(ctx context.Context, r Request) (o Object, err error) {
+	r.UsesIndex = true
+	err = newSearch(r, &o.Answer).once(ctx, func(f *timeline.File, found *graph.Found) error {
+		c := o.readItem(ctx, f, found)
+		if c == nil {
+			return o.worst
+		}
+		if c.ReadEntries() || len(c.Attributes) > content.MaxEntries {
+			o.problem("", fault.New(nil, "only the first %d entries are shown", content.MaxEntries).
+				Remedy("ls lists all entries that are objects"))
+		}
+		o.problem(o.Path, c.Unread)
+		w := found.View.Walk(ctx)
+		for _, a := range c.Attributes[:min(len(c.Attributes), content.MaxEntries)] {
+			value := content.Format(a.Value, w)
+			if i := slices.IndexFunc(c.Files, func(f content.File) bool { return f.Field == a.Name }); i >= 0 {
+				value = c.Files[i].String()
+			}
+			o.Attributes = append(o.Attributes, Attribute{a.Name, value})
+		}
+		return nil
+	})
+	return o, err
+}
+
+func (o *Object) readItem(ctx context.Context, f *timeline.File, found *graph.Found) *content.Item {
+	items := []Item{itemAt(found)}
+	c := o.read(found.View.Walk(ctx), &items[0], found.IsZope)
+	o.addBlobSizes(ctx, f, items)
+	o.Item = items[0]
+	return c
+}

@@ -1,0 +1,238 @@
+package browse
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
+	"zodbrepl/internal/fault"
+)
+
+// The ways to group the space.
+const (
+	ByPath  = "path"
+	ByClass = "class"
+	ByUser  = "user"
+)
+
+// Space is the bytes of some records with their headers and their blobs.
+type Space struct {
+	Name    string `json:"name"`
+	Size    int64  `json:"size_bytes"` // the sum of the next three
+	Current int64  `json:"current_bytes"`
+	Old     int64  `json:"old_bytes"`     // earlier revisions of objects that are in use
+	Garbage int64  `json:"garbage_bytes"` // all revisions of objects to which no references lead from the root
+	Blobs   int64  `json:"blob_bytes"`
+	Records int64  `json:"record_count"`
+	Data    int64  `json:"data_bytes"` // without headers and blobs
+}
+
+func (s *Space) add(o Space) {
+	s.Size, s.Current, s.Old, s.Garbage = s.Size+o.Size, s.Current+o.Current, s.Old+o.Old, s.Garbage+o.Garbage
+	s.Blobs, s.Records, s.Data = s.Blobs+o.Blobs, s.Records+o.Records, s.Data+o.Data
+}
+
+// Usage is the result of Measure.
+type Usage struct {
+	Answer
+	By    string          `json:"grouped_by"`
+	Since filestorage.TID `json:"since_tid,omitzero"`
+	Total Space           `json:"total"`
+	// Groups are the largest ones. That of a path includes all below it.
+	Groups     []Space `json:"groups"`
+	GroupCount int     `json:"group_count"`
+	// Freed is what a pack up to the moment would remove of the total; nil: it is not known.
+	Freed *int64 `json:"freed_bytes,omitempty"`
+	// Unsized counts the blobs whose size is not known, and which count as empty.
+	Unsized int64 `json:"unsized_blob_count"`
+}
+
+// maxGroups is how many classes or users are told apart.
+const maxGroups = 100_000
+
+// Measure returns what takes the space below a path, in at most top groups. The headers of transactions count only for
+// the whole database.
+func Measure(ctx context.Context, r Request, by string, top int) (Usage, error) {
+	r.UsesIndex = !r.IsExact
+	u, err := measure(ctx, r, by, top)
+	if errors.Is(err, errIndexFile) {
+		r.UsesIndex = false
+		return measure(ctx, r, by, top)
+	}
+	return u, err
+}
+
+var errIndexFile = errors.New("the index file may be damaged")
+
+func measure(ctx context.Context, r Request, by string, top int) (Usage, error) {
+	u := &usage{Usage: Usage{By: by, Since: r.Since}, numbers: map[string]uint32{}}
+	u.search = newSearch(r, &u.Answer)
+	err := u.search.once(ctx, func(f *timeline.File, found *graph.Found) error {
+		isFromFile := f.Reindex != nil
+		f.Reindex = nil
+		err := u.mark(ctx, f, u.search.withPath(ctx, found))
+		if err == nil && by == ByPath {
+			err = u.byPath(ctx, top)
+		} else if err == nil {
+			err = u.byName(ctx, top)
+		}
+		if isFromFile && (err != nil || u.worst != nil || u.isUnindexed) {
+			return errIndexFile
+		}
+		if err == nil && r.Since != 0 {
+			var packed filestorage.TID
+			if packed, err = f.PackedTo(ctx, r.Since); packed != 0 {
+				u.warn("up to %s, only what a pack has kept is counted", tidText(packed))
+			}
+		}
+		if u.worst != nil {
+			u.warn("some of the garbage may be in use, through objects that cannot be read")
+		} else {
+			u.Freed = new(u.Total.Old + u.Total.Garbage)
+		}
+		return err
+	})
+	if u.Total.Name = u.Name(); u.Unsized > 0 {
+		u.problem("", fault.New(nil, "the sizes leave out %s that cannot be found", fault.Count(u.Unsized, "blob")).
+			Remedy("give the blob directory with --blobs"))
+	}
+	return u.Usage, err
+}
+
+type usage struct {
+	Usage
+	search  *search
+	file    *timeline.File
+	m       *graph.Map
+	top     graph.Slot
+	isBelow []bool // nil: all objects count
+	isBlob  []bool
+	// isUnindexed: the scan has met a record that is later than all which the index has of its object.
+	isUnindexed bool
+	// group has for each object its number in Groups, unless the groups are users.
+	group   []uint32
+	numbers map[string]uint32
+	// undone has the record that holds the data of each object whose current record only points back at it.
+	undone filestorage.Index
+}
+
+// number returns that of the group with a name.
+func (u *usage) number(name []byte) uint32 {
+	n, ok := u.numbers[string(name)]
+	if !ok && len(u.Groups) > maxGroups {
+		return maxGroups
+	} else if !ok {
+		if n = uint32(len(u.Groups)); n == maxGroups {
+			name = []byte("(others)")
+		}
+		u.numbers[string(name)], u.Groups = n, append(u.Groups, Space{Name: cmp.Or(metaText(name), "(none)")})
+	}
+	return n
+}
+
+// mark finds what is in use, where it belongs, and its class.
+func (u *usage) mark(ctx context.Context, f *timeline.File, found *graph.Found) (err error) {
+	if err := found.View.Rewind(ctx); err != nil {
+		return err
+	}
+	isWhole, n := found.Path == "/" || found.OID == 0, found.View.Slots()
+	if u.file, u.isBlob = f, make([]bool, n); u.By == ByClass {
+		u.group = make([]uint32, n)
+		u.number([]byte("(transaction headers)"))
+	}
+	var class []byte
+	note := func(s graph.Slot, r graph.Record) {
+		if u.isBlob[s] = r.Class.IsBlob(); u.By == ByClass {
+			if class = append(append(append(class[:0], r.Class.Module...), '.'), r.Class.Name...); len(class) == 1 {
+				class = append(class[:0], "(unreadable)"...)
+			}
+			u.group[s] = u.number(class[:min(len(class), maxMeta)])
+		}
+		if r.DataLen == 0 {
+			holder, _, _ := f.File().Resolve(r.Record) // Load has done the same
+			u.undone.Set(r.OID, holder.Pos)
+		}
+	}
+	o := graph.MapOptions{NoItems: isWhole && u.By != ByPath, Each: note}
+	if !isWhole {
+		o.Within = &found.Location
+	}
+	if u.m, err = u.search.makeMap(ctx, found.View, o); err != nil {
+		return err
+	}
+	for s := graph.Slot(1); int(s) < n && ctx.Err() == nil; s++ {
+		if u.m.Roles[s] == graph.Unclaimed {
+			r, _ := u.m.LastState(u.m.OID(s)) // garbage need not be readable
+			note(s, r)
+		}
+	}
+	if !o.NoItems {
+		err = u.m.ClaimGarbage(ctx)
+	}
+	if u.top = u.m.Slot(0); !isWhole {
+		u.top = u.m.Slot(found.OID)
+		u.isBelow = u.m.Below(u.top)
+	}
+	return err
+}
+
+func (u *usage) byName(ctx context.Context, top int) error {
+	err := u.scan(ctx, func(s graph.Slot, user uint32, space Space) {
+		if u.Total.add(space); u.By == ByUser {
+			u.Groups[user].add(space)
+		} else {
+			u.Groups[u.group[s]].add(space)
+		}
+	})
+	u.Groups = slices.DeleteFunc(u.Groups, func(g Space) bool { return g.Size == 0 })
+	slices.SortFunc(u.Groups, func(a, b Space) int {
+		return cmp.Or(cmp.Compare(b.Size, a.Size), cmp.Compare(a.Name, b.Name))
+	})
+	u.GroupCount, u.Groups = len(u.Groups), u.Groups[:min(len(u.Groups), top)]
+	return err
+}
+
+// byPath reads the headers twice: for the size of every item, and for the details of the largest ones.
+func (u *usage) byPath(ctx context.Context, top int) error {
+	m, sizes := u.m, make([]int64, len(u.m.From))
+	if err := u.scan(ctx, func(s graph.Slot, _ uint32, space Space) { sizes[s] += space.Size }); err != nil {
+		return err
+	}
+	for _, s := range slices.Backward(m.Order) {
+		sizes[m.From[s]] += sizes[s]
+	}
+	var largest []graph.Slot // a container comes before its members
+	trim := func() {
+		slices.SortStableFunc(largest, func(a, b graph.Slot) int { return cmp.Compare(sizes[b], sizes[a]) })
+		largest = largest[:min(len(largest), top)]
+	}
+	for _, s := range m.Order {
+		if m.Roles[s] == graph.Item && sizes[s] > 0 && !m.IsGiven(s) {
+			if u.GroupCount, largest = u.GroupCount+1, append(largest, s); len(largest) == 2*top {
+				trim()
+			}
+		}
+	}
+	trim()
+	group := sizes // 0 is the total
+	clear(group)
+	for i, s := range largest {
+		group[s] = int64(i + 1)
+	}
+	for _, s := range m.Order {
+		group[s] = cmp.Or(group[s], group[m.From[s]])
+	}
+	groups := make([]Space, len(largest)+1)
+	err := u.scan(ctx, func(s graph.Slot, _ uint32, space Space) { groups[group[s]].add(space) })
+	for i, s := range slices.Backward(largest) {
+		if groups[group[m.From[s]]].add(groups[i+1]); err == nil {
+			groups[i+1].Name, err = m.Path(ctx, s)
+		}
+	}
+	u.Total, u.Groups = groups[0], groups[1:]
+	return err
+}

@@ -1,0 +1,151 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/sys/clock"
+)
+
+// Expiry is what a prune is about to remove from one copy.
+type Expiry struct {
+	From backend.Source
+	Goes func(name string) bool
+	Last history.Name // the newest entry that goes
+	// IsRetained: the policy of the other copy retains more. Then all is read there, and a failure is an objection.
+	IsRetained bool
+}
+
+// The limits for a copy that is not known to retain more. Tests change them.
+var (
+	expiryTime     = 2 * time.Minute
+	expiryDownload = int64(1 << 30)
+)
+
+// Outlive prepares a copy for the removal of files from another one, which is the last chance to heal it from there.
+// It reads those that c needs too, and returns why they must not go yet, or nil.
+func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objection error) {
+	r := s.newRun(ctx, c, auditstate.Present)
+	if r.hasForgottenChains(ctx) {
+		return fault.New(nil, "%s was empty, and only the targets have its earlier backups", r.Place).
+			Remedy("on the master, follow the step of %s", fault.Run("check"))
+	}
+	defer r.reportHealing(ctx)
+	last, err := r.readExpiring(ctx, e)
+	isNeeded := false
+	if err == nil {
+		r.recordDamage(ctx)
+		isNeeded, err = r.needsAny(ctx, last, e)
+	}
+	ship := fault.Run("ship")
+	switch {
+	case isNeeded:
+		return r.damage()
+	case r.of.WasEmptied(ctx): // what it has now may lie below a mount point
+		return fault.New(nil, "%s was empty: it is not mounted, or has lost its backups", r.Place).
+			Remedy("if a file system belongs there, mount it, and ship; then clear this warning: rm %s",
+				fault.Quote(r.of.HealingsPath()))
+	case err != nil && (e.IsRetained || len(r.doubts) > 0):
+		return fault.New(nil, "%s cannot be examined: %s", r.Place, fault.Line(err)).
+			Remedy("correct that, then on the master: %s", ship)
+	case err != nil:
+		r.Log.Info("a copy was not examined before a prune", "repository", r.Place, "err", err)
+	case e.IsRetained && (last.Catalog == nil || last.Past.Head.Compare(e.Last) < 0):
+		return fault.New(nil, "%s has not received them yet", r.Place).Remedy("on the master: %s", ship)
+	}
+	return nil
+}
+
+// readExpiring judges and heals the files that go, and returns the last survey.
+func (r *run) readExpiring(ctx context.Context, e Expiry) (*survey, error) {
+	if err := r.mustBeMounted(ctx); err != nil {
+		return nil, err
+	}
+	s, err := r.settle(ctx)
+	if err != nil {
+		return nil, err
+	}
+	reading := ctx
+	if !e.IsRetained {
+		limited, cancel := clock.Within(ctx, expiryTime)
+		defer cancel()
+		reading = limited
+	}
+	affordable := func(yield func(stop) bool) {
+		left := expiryDownload
+		for f := range s.stops(ctx, "") {
+			cost := max(r.download(s, f.File), requestBytes)
+			if f.err == nil && (!e.Goes(f.Name) || cost > left && !e.IsRetained && r.Dir == "") {
+				continue
+			}
+			if left -= cost; !yield(f) {
+				return
+			}
+		}
+	}
+	known := len(r.doubts)
+	unread := r.checkEach(reading, affordable, func(stop) {})
+	if len(r.doubts) > known {
+		s, err = r.settle(ctx)
+	}
+	if reading.Err() != nil {
+		unread = ctx.Err()
+	}
+	return s, cmp.Or(err, unread)
+}
+
+// needsAny reports whether the copy lacks a file that goes, and that is good there. So two damaged copies wait for
+// each other only while a repair can help.
+func (r *run) needsAny(ctx context.Context, s *survey, e Expiry) (bool, error) {
+	if r.damage() == nil {
+		return false, nil
+	}
+	isOfLog := func(p repository.Problem) bool { return p.File == history.Dir || isEntry(p.File) }
+	if r.vanished != nil || r.obstacle != nil && slices.ContainsFunc(s.problems, isOfLog) {
+		return true, nil // its log does not show what it needs
+	}
+	for f := range s.stops(ctx, "") {
+		if f.err != nil {
+			return false, f.err
+		}
+		if r.verdicts[f.Name] != nil && e.Goes(f.Name) {
+			if err := f.Check(ctx, e.From); !heal.IsLost(err) || errors.Is(err, layers.ErrFrozen) {
+				r.hinder(err)
+				return true, nil
+			}
+		}
+	}
+	return false, nil
+}
+
+// recordDamage stores new damage as a round of Read does, so that the next one can clear it.
+func (r *run) recordDamage(ctx context.Context) {
+	if r.damage() == nil {
+		return
+	}
+	if _, isKnown := finding.Open(ctx, "", r.Place).Get(finding.DamagedRepository); isKnown {
+		return
+	}
+	r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.damage(), "next", fault.NextStep(r.damage()))
+	r.depth = auditstate.Intact
+	lock, busy := r.of.Lock(ctx, string(r.depth))
+	r.record = r.of.Read(ctx, r.depth)
+	if err := r.recordFindings(ctx); err != nil {
+		r.record.Failure = fault.Line(err)
+	}
+	if busy == nil { // without the record, the finding counts as that of another command
+		defer lock.Close()
+		_ = r.of.Write(ctx, r.depth, r.record)
+	}
+}

@@ -1,0 +1,174 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/sys/crashpoint"
+)
+
+// oneIncident is the time within which healings are taken to have one cause.
+const oneIncident = 12 * time.Hour
+
+const findCause = "find the cause: the disk, a clean-up job, or a lifecycle rule of the bucket"
+
+// reportHealing logs and records the files that this run has put back.
+func (r *run) reportHealing(ctx context.Context) {
+	if r.Healed == 0 {
+		return
+	}
+	r.Log.Warn("lost or damaged files were restored", "repository", r.Place, "files", r.Healed, "file", r.firstFile,
+		"next", findCause)
+	h := auditstate.Healing{At: r.now, Files: r.Healed, First: r.firstFile}
+	if _, err := r.of.AddHealing(context.WithoutCancel(ctx), h, r.now.Add(-oneIncident)); err != nil {
+		r.Log.Warn("cannot record that, so check does not notice repeated damage", "err", err)
+	}
+}
+
+// damage returns what is left, with the step that helps most.
+func (r *run) damage() error {
+	first, count := "", 0
+	for name, err := range r.verdicts {
+		if err != nil {
+			first, count = min(cmp.Or(first, name), name), count+1
+		}
+	}
+	cause, where := cmp.Or(r.verdicts[first], r.problem), r.Place.String()
+	if cause == nil && len(r.disputed) > 0 {
+		id := slices.MinFunc(slices.Collect(maps.Keys(r.disputed)), blob.ID.Compare)
+		return fault.New(fault.Corrupt, "%s was backed up twice, with different contents",
+			fault.Path(where, blob.Store.Path(id.OID, id.TID))).
+			Remedy("open that file in each copy, upload the good one to the site as a new blob, and pack")
+	} else if cause == nil {
+		return r.vanished
+	}
+	text, next := fault.Line(cause), cmp.Or(fault.InRepository(cause, where), fault.FromCopy(where))
+	if count > 1 {
+		text += fmt.Sprintf(" (and %s)", fault.Count(count-1, "more file"))
+	}
+	switch {
+	case r.obstacle != nil:
+		text, next = text+"; it was not restored: "+fault.Line(r.obstacle), fault.NextStep(r.obstacle)
+	case r.heir != "" && !errors.Is(cause, layers.ErrFrozen):
+		var key []any
+		if r.isSealed() {
+			key = []any{"--key", "RECOVERY.KEY"}
+		}
+		text += fmt.Sprintf("; no other copy can repair that, but the chains from %s on are not affected", r.heir)
+		next = fault.Stepf("if you can put the file back into any copy, do so, and run: %s\n"+
+			"otherwise remove the backups that depend on a missing file: %s",
+			fault.Run("repair", "-r", where).With(key...), heal.GiveUp(where, key...))
+	case count == 0 && r.isAlone():
+		next = fault.Stepf("for the damaged files and their repair: %s", fault.Run("verify", "-r", where, "--quick"))
+	case count > 0 && !errors.Is(cause, layers.ErrFrozen):
+		text, next = text+"; no other copy has it", heal.WithoutCopy(where, first)
+	}
+	kind := fault.Corrupt
+	if errors.Is(cause, fault.Gap) {
+		kind = fault.Gap
+	}
+	return backend.Damaged(where, fault.New(kind, "%s", text).Remedy("%s", next))
+}
+
+// FoundByStandbys returns an Occasion.Suspicion for the standbys that wait for a lost file, or "". For a damaged
+// file they record a finding.
+func FoundByStandbys(statuses []repository.StandbyStatus) (suspicion string) {
+	for _, s := range statuses {
+		if s.IsStandby() && s.Condition == "gap" {
+			suspicion = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, suspicion, s.Node, s.Entry)))
+		}
+	}
+	return suspicion
+}
+
+// foundByOthers returns an Occasion.Suspicion for the damage that other commands have recorded in the copy, or "".
+func (r *run) foundByOthers(ctx context.Context) string {
+	statuses, _, _ := repository.ReadStandbyStatuses(ctx, r.Place) // without them the round waits for its time
+	suspicion := FoundByStandbys(statuses)
+	for _, f := range finding.Open(ctx, "", r.Place).All() {
+		if f.Kind == finding.DamagedRepository && f.Problem != r.record.Reported {
+			suspicion = fmt.Sprintf("%.8x", sha256.Sum256([]byte(suspicion+f.Problem)))
+		}
+	}
+	return suspicion
+}
+
+// recordFindings adds the damage to the findings of the copy, or clears what a whole round without any disproves.
+func (r *run) recordFindings(ctx context.Context) error {
+	r.Damage = r.damage()
+	crashpoint.At(ctx, "entries noted")
+	return cmp.Or(r.unnoted, r.settleFindings(ctx))
+}
+
+// noteChanges tells other commands what only this host's records show. The note stays while the log has any problem.
+func (r *run) noteChanges(ctx context.Context, s *survey) error {
+	changes := slices.Concat(s.changes, s.unlike)
+	for _, was := range s.vanished {
+		changes = append(changes, was.Vanished())
+	}
+	if len(changes) == 0 && len(s.problems) > 0 {
+		return nil
+	}
+	if err := changes.Replace(ctx, r.Place, s.noted); err != nil && len(changes) > 0 {
+		return fault.New(nil, "%s is lost or changed, and that cannot be recorded",
+			fault.Path(r.Place, changes[0].Path())).Because(err)
+	}
+	return nil
+}
+
+// settleFindings clears no deeper finding of another command: it may be about something that no hash shows, or that
+// this key cannot read.
+func (r *run) settleFindings(ctx context.Context) error {
+	round := &r.record.Round
+	if round.HasFault = round.HasFault || r.Damage != nil; r.Damage == nil && (round.HasFault || !r.IsComplete) {
+		return nil
+	}
+	findings, depth, isNewer := finding.Open(ctx, "", r.Place), finding.Recent, false
+	if r.depth == auditstate.Intact {
+		depth = finding.Thorough
+	}
+	disproved, isTaken, rec := depth, false, &r.record
+	for _, f := range findings.All() {
+		if f.Kind != finding.DamagedRepository {
+			continue
+		}
+		if f.Depth > finding.Recent && (f.Problem != rec.Reported || rec.NeedsKey && round.IsPartial) {
+			disproved, isTaken = min(disproved, f.Depth-1), isTaken || f.Depth == depth
+		}
+		isNewer = isNewer || f.Found.After(round.Began)
+	}
+	switch {
+	case r.Damage == nil && (isNewer || findings.Err() != nil), r.Damage != nil && isTaken:
+		return nil
+	case r.Damage == nil:
+		err := findings.Clear(ctx, finding.DamagedRepository, disproved)
+		if err == nil && disproved == depth {
+			rec.Reported = ""
+		}
+		return err
+	}
+	if _, isKnown := findings.Get(finding.DamagedRepository); !isKnown && r.depth == auditstate.Present &&
+		rec.Reported != fault.Line(r.Damage) {
+		r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.Damage, "next", fault.NextStep(r.Damage))
+	}
+	rec.Reported, rec.NeedsKey = fault.Line(r.Damage), !r.isSealed()
+	found := finding.New(finding.DamagedRepository, depth, r.Place.String(), r.Damage)
+	if err := findings.Add(ctx, found); err != nil {
+		return fault.New(nil, "%s; and that cannot be recorded", rec.Reported).Because(err)
+	}
+	return nil
+}

@@ -1,0 +1,49 @@
+package audit
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/health/auditstate"
+)
+
+// memos keep the needs of old chains, so that a round does not read a long log again. Each is named by the hash of the
+// chain's last entry, so it cannot be outdated. One that is lost or damaged costs time.
+type memos struct {
+	auditstate.Of
+	isOff bool
+	used  map[string]bool
+}
+
+const memoExt = "chain-"
+
+func (m memos) name(last history.Ref) string {
+	name := m.File(fmt.Sprintf("%s%x", memoExt, last.SHA256[:16]))
+	m.used[name] = true
+	return name
+}
+
+func (m memos) read(ctx context.Context, last history.Ref) (p part, ok bool) {
+	name := m.name(last)
+	ok = !m.isOff && auditstate.Load(ctx, m.Repository, name, &p) == nil
+	return p, ok
+}
+
+func (m memos) write(ctx context.Context, last history.Ref, p part) {
+	if !m.isOff {
+		_ = auditstate.Save(ctx, m.Repository, m.name(last), p)
+	}
+}
+
+// sweep removes those of the chains that are gone.
+func (m memos) sweep(ctx context.Context) {
+	entries, _ := m.Repository.List(ctx, auditstate.Dir)
+	prefix := m.File(memoExt)
+	for _, e := range entries {
+		if name := auditstate.Dir + "/" + e.Name(); strings.HasPrefix(name, prefix) && !m.used[name] {
+			_ = m.Repository.Remove(ctx, name)
+		}
+	}
+}

@@ -1,0 +1,238 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"path"
+	"slices"
+	"strconv"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/streams"
+)
+
+const (
+	// A round is due after Period, and its turns are spread over Spread. Both together are less than a day, so a daily
+	// job does all of it.
+	Period = 20 * time.Hour
+	Spread = 3 * time.Hour
+	// Retry is the pause after a failure, and after damage whose copy was out of reach.
+	Retry = time.Hour
+
+	blobDirs    = 256
+	dirsPerTurn = 16
+	dirsAtOnce  = 4
+)
+
+// fewBlobs are compared in the first turn. Tests change it.
+var fewBlobs = 4096
+
+// Occasion is why a turn may be taken early.
+type Occasion struct {
+	Suspicion string // identifies a failure that damage in the copy may have caused; each begins one round
+	Retries   bool   // a failed turn is repeated at once
+	IsAsked   bool   // a whole round is wanted now
+}
+
+// Turn takes the share of the daily round that is due by the clock. If none is, it reads only this host's files. The
+// first turn compares the log and the data files, and notes the needed blobs; the others list directories of blobs.
+func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
+	r := s.newRun(ctx, c, auditstate.Present)
+	if c.IsOwn && o.Suspicion == "" && !o.IsAsked {
+		o.Suspicion = r.foundByOthers(ctx)
+	}
+	r.isSuspected, r.isRetry = o.Suspicion != "", o.Retries
+	isEarly := o.IsAsked || r.isSuspected && o.Suspicion != r.record.Suspicion ||
+		r.record.IsPostponed && !r.of.WasEmptied(ctx)
+	if !isEarly && !r.isDue(o) {
+		return Result{}
+	}
+	if r.isSuspected && !c.IsOwn && s.CompareEntries(ctx, c) && BacksUpInto(s.Repository) { // the source comes first
+		s.Turn(ctx, Copy{Place: s.Repository, Dir: string(s.Repository), IsOwn: true}, Occasion{IsAsked: true})
+	}
+	known := r.record.Failure
+	res := r.do(ctx, func(ctx context.Context) error {
+		switch rec := &r.record; {
+		case isEarly:
+			rec.Due, rec.Round, rec.IsPostponed = r.now.Add(-Spread), auditstate.Round{}, false
+		case rec.Due.IsZero() || rec.Due.After(r.now):
+			rec.Due = r.now
+		}
+		if !o.IsAsked {
+			r.record.Suspicion = o.Suspicion
+		}
+		return r.turn(ctx)
+	})
+	if res.Failure != nil && ctx.Err() == nil && !o.IsAsked {
+		level := slog.LevelInfo
+		if known == "" && r.record.Failure != "" {
+			level = slog.LevelWarn
+		}
+		r.Log.Log(ctx, level, "a copy could not be audited", "repository", r.Place, "err", res.Failure)
+	}
+	return res
+}
+
+func (r *run) isDue(o Occasion) bool {
+	switch rec := r.record; {
+	case rec.Tried.After(r.now.Add(Retry)): // the clock was set back
+		return true
+	case rec.Failure != "":
+		return o.Retries || !r.now.Before(rec.Tried.Add(Retry))
+	case rec.Round.Began.IsZero():
+		return !r.now.Before(rec.Due)
+	}
+	return r.dirsDue() > r.dirsDone()
+}
+
+// wakeDamaged makes a round due in the other copies whose last one has left damage: this copy is healed, and may now
+// give what they lack. If that fails, they wait for their next round.
+func (r *run) wakeDamaged(ctx context.Context) {
+	waits := func(rec auditstate.Record) bool { return rec.Due.After(r.now) && rec.Due.After(rec.Since.Add(Period)) }
+	for _, c := range r.Copies {
+		of := auditstate.Of{Repository: r.Repository, Copy: c.Place.String()}
+		if of == r.of || !waits(of.Read(ctx, auditstate.Present)) {
+			continue
+		}
+		lock, err := of.Lock(ctx, string(auditstate.Present))
+		if err != nil {
+			continue
+		}
+		if rec := of.Read(ctx, auditstate.Present); waits(rec) {
+			rec.Due = r.now
+			_ = of.Write(ctx, auditstate.Present, rec)
+		}
+		lock.Close()
+	}
+}
+
+func (r *run) dirsDue() int {
+	turns := min(max(r.now.Sub(r.record.Due), 0), Spread) * (blobDirs / dirsPerTurn) / Spread
+	return int(turns) * dirsPerTurn
+}
+
+func (r *run) dirsDone() int {
+	n, _ := strconv.Atoi(r.record.Round.Cursor)
+	return min(max(n, 0), blobDirs)
+}
+
+// inventory has the blobs that a round looks for, by their directory.
+type inventory struct {
+	Began time.Time
+	Count int
+	Dirs  [blobDirs][]sizedBlob
+}
+
+type sizedBlob struct{ OID, TID, Size uint64 }
+
+func (b sizedBlob) name() string {
+	return blob.Store.Path(filestorage.OID(b.OID), filestorage.TID(b.TID))
+}
+
+func (r *run) turn(ctx context.Context) (err error) {
+	rec, file, inv := &r.record, r.of.File("inventory"), new(inventory)
+	isNew := r.now.Sub(rec.Round.Began) >= Period || auditstate.Load(ctx, r.Repository, file, inv) != nil ||
+		!inv.Began.Equal(rec.Round.Began)
+	if isNew {
+		rec.Round = auditstate.Round{}
+		if inv, err = r.begin(ctx); err != nil {
+			return err
+		}
+	}
+	from, to := r.dirsDone(), max(r.dirsDone(), r.dirsDue())
+	if inv.Count <= fewBlobs || r.unlocked != nil || r.vanished != nil { // the next turn must begin anew
+		to = blobDirs
+	}
+	if err := r.findBlobs(ctx, inv.Dirs[from:to]); err != nil {
+		return err
+	}
+	rec.Round.Began, rec.Round.Cursor = inv.Began, strconv.Itoa(to)
+	if r.IsComplete = to == blobDirs; !r.IsComplete && isNew {
+		return auditstate.Save(ctx, r.Repository, file, inv)
+	} else if !r.IsComplete {
+		return nil
+	}
+	if rec.Due = inv.Began.Add(Period); r.damage() != nil &&
+		(r.isDonorAway.Load() || errors.Is(r.obstacle, fault.Unreachable)) {
+		rec.Due = r.now.Add(Retry)
+	}
+	if isNew {
+		return nil
+	}
+	return r.Repository.Remove(ctx, file)
+}
+
+// begin examines all but the blobs.
+func (r *run) begin(ctx context.Context) (*inventory, error) {
+	r.of.Renew(ctx)
+	s, err := r.settle(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inv := &inventory{Began: r.now}
+	for b, err := range s.blobs() {
+		if err != nil {
+			return nil, err
+		}
+		dir := &inv.Dirs[b.OID%blobDirs]
+		*dir, inv.Count = append(*dir, sizedBlob{uint64(b.OID), uint64(b.TID), uint64(b.Size)}), inv.Count+1
+	}
+	r.unlocked = r.sampleLocks(ctx, s)
+	return inv, nil
+}
+
+// findBlobs lists the directories of some blobs.
+func (r *run) findBlobs(ctx context.Context, dirs [][]sizedBlob) error {
+	type listing struct {
+		doubts []string
+		recent []sizedBlob
+		err    error
+	}
+	list := func(ctx context.Context, needed []sizedBlob) (l listing) {
+		if len(needed) == 0 {
+			return l
+		}
+		var entries []fs.DirEntry
+		entries, l.err = dirlimit.ListIfAny(ctx, r.Place, path.Dir(needed[0].name()))
+		for _, b := range needed {
+			if name := b.name(); sizeIn(entries, path.Base(name)) != int64(b.Size) {
+				l.doubts = append(l.doubts, name)
+			} else if r.isRecent(entries, name) {
+				l.recent = append(l.recent, b)
+			}
+		}
+		return l
+	}
+	known, recent := len(r.doubts), []sizedBlob(nil)
+	for _, l := range streams.Ahead(ctx, slices.Values(dirs), dirsAtOnce, list) {
+		if l.err != nil {
+			return l.err
+		}
+		for _, name := range l.doubts {
+			r.doubts[name] = true
+		}
+		recent = append(recent, l.recent...)
+	}
+	if len(r.doubts) > known {
+		if _, err := r.settle(ctx); err != nil {
+			return err
+		}
+	}
+	slices.SortFunc(recent, func(a, b sizedBlob) int { return cmp.Compare(a.TID, b.TID) })
+	var oldest []string
+	for _, b := range recent[:min(len(recent), oldestBlobs*len(dirs)/dirsPerTurn)] {
+		oldest = append(oldest, b.name())
+	}
+	if r.unlocked == nil {
+		r.unlocked = r.checkLocks(ctx, oldest)
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+// Package auditstate is this host's record of what was found good in each copy of a site. A finding says that something
+// is bad, and its absence proves nothing.
+//
+// The records are in hints/ of the master's repository, and those of a standby beside its Data.fs. One that is lost or
+// damaged means "never examined". Only Used outlives the repository.
+package auditstate
+
+import (
+	"context"
+	"encoding/json"
+	"path"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/sys/clock"
+)
+
+// Depth is what an examination compares with the log.
+type Depth string
+
+// The depths.
+const (
+	Present Depth = "present" // names, sizes, storage classes, and a sample of locks
+	Intact  Depth = "intact"  // the hashes of the stored bytes
+)
+
+// Dir is the directory of the records in the repository.
+const Dir = "hints"
+
+// RepeatWindow is the time within which a second healing of a copy counts as repeated damage.
+const RepeatWindow = 30 * 24 * time.Hour
+
+// Record is about one copy and one depth.
+type Record struct {
+	Copy string `json:"copy"`
+	// Since is when the last round began that has left no fault; zero: there was none.
+	Since time.Time `json:"good_since,omitzero"`
+	// IsPartial: that round had writer.key, which cannot read the bytes of deltas and blobs.
+	IsPartial bool `json:"is_partial,omitempty"`
+	// Failure is why the last turn, at Tried, could not be completed or could not record a finding.
+	Failure string    `json:"failure,omitempty"`
+	Tried   time.Time `json:"tried_at,omitzero"`
+	// Due is when the current or the next round is due.
+	Due   time.Time `json:"due_at,omitzero"`
+	Round Round     `json:"round,omitzero"`
+	// Suspicion is the failure of a backup or shipment for which the last round was begun early.
+	Suspicion string `json:"suspicion,omitempty"`
+	// Reported is the problem of the last finding that a round has recorded.
+	Reported string `json:"reported,omitempty"`
+	// IsPostponed: the copy was emptied, and a round is due as soon as a person has cleared that warning.
+	IsPostponed bool `json:"is_postponed,omitempty"`
+	// NeedsKey: that round had recovery.key, so one with writer.key cannot disprove it.
+	NeedsKey bool `json:"needs_key,omitempty"`
+}
+
+// Round is an unfinished examination of a whole copy.
+type Round struct {
+	Began     time.Time `json:"began_at"`
+	Cursor    string    `json:"cursor,omitempty"` // the last position that was examined
+	HasFault  bool      `json:"found_fault,omitempty"`
+	IsPartial bool      `json:"is_partial,omitempty"`
+	// AwaitsChains: the copy was emptied, and this round has not restored its older chains.
+	AwaitsChains bool `json:"awaits_chains,omitempty"`
+}
+
+// Healing is a day on which files of a copy were put back.
+type Healing struct {
+	At    time.Time `json:"healed_at"`
+	Files int       `json:"file_count"`
+	First string    `json:"first_file"`
+	// WasEmpty: the whole copy was gone, and a backup has begun it anew. It may be below a mount point.
+	WasEmpty bool `json:"was_empty,omitempty"`
+	// IsWholeCopy, with WasEmpty: the copy has only ever been sent as a whole, as a script does for a tape.
+	IsWholeCopy bool `json:"is_whole_copy,omitempty"`
+	// Lost is the stamp of a chain that has vanished, wholly or from some entry on, and that no other copy had.
+	Lost string `json:"lost_chain,omitempty"`
+}
+
+// IsLoss reports whether recovery points are gone. That is reported until a person removes the record.
+func (h Healing) IsLoss() bool { return h.WasEmpty || h.Lost != "" }
+
+// Of names the records of one copy.
+type Of struct {
+	Repository backend.Dir // the master's own
+	Copy       string      // as its place names itself, with any key and options
+	dir        string      // in Repository; "": Dir
+}
+
+// OfOwn names the records about the master's repository itself.
+func OfOwn(repo backend.Dir) Of { return Of{Repository: repo, Copy: repo.String()} }
+
+// OfStandby names the records about the files of the standby with that Data.fs.
+func OfStandby(data string) Of {
+	return Of{Repository: backend.Dir(filepath.Dir(data)), dir: filepath.Base(data) + ".zodbrepl-audit"}
+}
+
+// Lock keeps other runs of this host from the same work on the copy.
+func (o Of) Lock(ctx context.Context, work string) (*backend.Lock, error) {
+	name := o.File(work + ".lock")
+	if err := o.Repository.MakeDir(ctx, path.Dir(name)); err != nil {
+		return nil, err
+	}
+	return backend.LockFile(o.Repository.Path(name), "the audit of "+o.Copy)
+}
+
+// Read returns a record, the zero value if there is none. One that was written while the clock was ahead proves
+// nothing: nobody knows when that was.
+func (o Of) Read(ctx context.Context, d Depth) Record {
+	r := read[Record](ctx, o, string(d))
+	if now, _ := clock.Now(); repository.IsAhead(r.Tried, now) {
+		return Record{Failure: r.Failure, Reported: r.Reported, NeedsKey: r.NeedsKey}
+	}
+	return r
+}
+
+// Write replaces a record, atomically.
+func (o Of) Write(ctx context.Context, d Depth, r Record) error {
+	r.Copy = o.Copy
+	return o.write(ctx, string(d), r)
+}
+
+// Renew gives the records about the copy today's date. Some are as old as their chain, and a job that removes old
+// files would take both at once. A failure only leaves that risk.
+func (o Of) Renew(ctx context.Context) {
+	files, _ := dirlimit.ListIfAny(ctx, o.Repository, Dir)
+	for _, f := range files {
+		if name := Dir + "/" + f.Name(); strings.HasPrefix(name, o.File("")) || name == o.File(healedExt) {
+			_ = unix.UtimesNanoAt(unix.AT_FDCWD, o.Repository.Path(name), nil, unix.AT_SYMLINK_NOFOLLOW)
+		}
+	}
+}
+
+const healedExt = "healed"
+
+// HealingsPath returns the file that a person removes to acknowledge repeated damage.
+func (o Of) HealingsPath() string { return o.Repository.Path(o.File(healedExt)) }
+
+// Healings returns those of the last RepeatWindow, the oldest first. Two or more are repeated damage. One that
+// IsLoss does not expire.
+func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {
+	for _, h := range read[[]Healing](ctx, o, healedExt) {
+		if h.IsLoss() || now.Sub(h.At).Abs() < RepeatWindow {
+			recent = append(recent, h)
+		}
+	}
+	return recent
+}
+
+// AddHealing records one. It is part of the last one if that was in the same round, which began at since.
+func (o Of) AddHealing(ctx context.Context, h Healing, since time.Time) (isNew bool, _ error) {
+	all := o.Healings(ctx, h.At)
+	if isNew = len(all) == 0 || h.IsLoss() || all[len(all)-1].At.Before(since); isNew {
+		all = append(all, h)
+	} else {
+		all[len(all)-1].Files += h.Files
+	}
+	return isNew, o.write(ctx, healedExt, all)
+}
+
+func read[T any](ctx context.Context, o Of, ext string) (none T) {
+	var v T
+	if b, err := backend.ReadSmall(ctx, o.Repository, o.File(ext), 1<<20); err != nil || json.Unmarshal(b, &v) != nil {
+		return none
+	}
+	return v
+}
+
+func (o Of) write(ctx context.Context, ext string, v any) error {
+	b, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return err
+	}
+	return backend.WriteFile(ctx, o.Repository, o.File(ext), append(b, '\n'))
+}

@@ -1,0 +1,136 @@
+package auditstate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
+)
+
+// Used is the record of the copies that have had backups of a Data.fs. It tells an emptied copy from a new one. It is
+// outside the repository, because all other records go with that.
+//
+// Each run adds what it lacks. So a crash, or a race with another process, costs at most a name until the next run.
+type Used struct {
+	Data  string
+	Blobs string // the absolute path of its blob directory, for NoteRepository; "": not known
+}
+
+const maxUsed = 1000 // of each role; a script may give each backup a new directory
+
+// usedCopies has hashes of the addresses, the oldest first. After NoteNewHost it has no repository.
+type usedCopies struct {
+	usedBy
+	Repositories []string `json:"repositories,omitempty"`
+	Targets      []string `json:"targets,omitempty"`
+	Blobs        string   `json:"blob_directory,omitempty"`
+	// Noted, in a state directory, is a time by which each known log of the repository had begun.
+	Noted time.Time `json:"noted_at,omitzero"`
+}
+
+// usedBy tells whose the record is. A rename changes the host, a pack the inode of Data.fs, and a clone both.
+type usedBy struct {
+	Host  string `json:"host"`
+	Inode uint64 `json:"inode"`
+}
+
+func (u Used) by() usedBy {
+	var data unix.Stat_t
+	_ = unix.Stat(u.Data, &data) // during a pack the host must do
+	host, _ := nodename.Get()    // without a name no backup runs
+	return usedBy{host, data.Ino}
+}
+
+func has(hashes []string, where string) bool { return slices.Contains(hashes, hashOf(where)) }
+
+func add(hashes *[]string, where string) (isNew bool) {
+	if isNew = !has(*hashes, where); isNew {
+		*hashes = append((*hashes)[max(0, len(*hashes)+1-maxUsed):], hashOf(where))
+	}
+	return isNew
+}
+
+// NoteRepository records a backup into a repository. A state directory may go with its container, so the repository
+// is marked unless the record is beside Data.fs.
+func (u Used) NoteRepository(repo backend.Dir) {
+	isNoted := u.change(repo, func(all *usedCopies, unread error) bool {
+		isNewLog := !u.isBesideData() && all.noteLog(context.Background(), repo)
+		isNewDir := u.Blobs != "" && u.Blobs != all.Blobs
+		all.Blobs = cmp.Or(u.Blobs, all.Blobs)
+		return add(&all.Repositories, repo.String()) || isNewLog || isNewDir || unread != nil || all.usedBy != u.by()
+	})
+	if !isNoted || !u.isBesideData() {
+		mark(repo)
+	}
+}
+
+// BlobDirectory returns the one that was last backed up with this Data.fs; "": not known.
+func (u Used) BlobDirectory() string {
+	all, _ := u.readFile(u.Data + usedExt)
+	return all.Blobs
+}
+
+// noteLog finds a log that was begun by a backup which could not see this record, and makes up for its warning. An
+// older log is that of a rotated disk.
+func (all *usedCopies) noteLog(ctx context.Context, repo backend.Dir) (isNew bool) {
+	first, err := repository.ReadLog(repo).Read(ctx, history.Name{Epoch: 1})
+	if !all.Noted.IsZero() && (err != nil || !first.Created.After(all.Noted) || OfOwn(repo).NoteEmptied(ctx) != nil) {
+		return false
+	}
+	if all.Noted, _ = clock.Now(); err == nil && first.Created.After(all.Noted) { // the backup has needed the clock
+		all.Noted = first.Created
+	}
+	return true
+}
+
+// NoteTarget records a shipment, unless its source is itself a target.
+func (u Used) NoteTarget(o Of) {
+	u.change(o.Repository, func(all *usedCopies, _ error) bool {
+		return has(all.Repositories, o.Repository.String()) && add(&all.Targets, o.Copy)
+	})
+}
+
+// Had reports whether the repository or one of its targets has had backups. If the record cannot be read, it may have.
+func (u Used) Had(o Of) bool {
+	return u.mayList(o) || o == OfOwn(o.Repository) && isMarked(o.Repository)
+}
+
+// Lacks reports whether this user finds the repository in no record, though a backup has tried to make one. An audit
+// or the mark shows that: earlier releases leave neither.
+func (u Used) Lacks(repo backend.Dir, wasAudited bool) bool {
+	return (wasAudited || isMarked(repo)) && !u.mayList(OfOwn(repo))
+}
+
+func (u Used) mayList(o Of) bool {
+	all, err := u.read(o.Repository)
+	isOwn := o == OfOwn(o.Repository)
+	if err != nil { // a user who only ships needs no access there, and then has recorded no target
+		return !errors.Is(err, fs.ErrNotExist) && (isOwn || !errors.Is(err, fs.ErrPermission))
+	}
+	return has(all.Repositories, o.Repository.String()) && (isOwn || has(all.Targets, o.Copy))
+}
+
+// NoteNewHost records that Data.fs was recovered from a target to replace a lost host, unless a record has survived.
+func (u Used) NoteNewHost(target string) {
+	u.change("", func(all *usedCopies, unread error) bool {
+		return errors.Is(unread, fs.ErrNotExist) && add(&all.Targets, target)
+	})
+}
+
+// IsNewHost reports whether this host replaces a lost one, by NoteNewHost or by the caller's claim, and has not backed
+// up since. That is unknown where a backup can leave no record beside Data.fs.
+func (u Used) IsNewHost(isClaimed bool) bool {
+	all, err := u.read("")
+	isUnused := err == nil && len(all.Repositories) == 0 || isClaimed && errors.Is(err, fs.ErrNotExist)
+	return isUnused && u.isBesideData()
+}

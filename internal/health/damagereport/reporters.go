@@ -1,0 +1,107 @@
+package damagereport
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+// Standby reports the findings of a standby to the repository that it follows. The zero value is ready.
+type Standby struct{ stored report }
+
+// Report reads the findings beside the standby's Data.fs. It uses the repository only at first, and after a change.
+func (s *Standby) Report(ctx context.Context, to backend.Place, status repository.StandbyStatus) error {
+	record := finding.Open(ctx, status.Data, nil)
+	r := summarize("the standby "+status.Host+":"+status.Data, slices.DeleteFunc(record.All(), needsNoOldBackup))
+	if record.Err() != nil {
+		r.Kind = finding.DamagedObjects
+	}
+	if r == s.stored {
+		return nil
+	}
+	err := r.store(ctx, to, path.Join(standbyDir, status.Node+reportExt))
+	if s.stored = (report{}); err == nil {
+		s.stored = r
+	}
+	return err
+}
+
+// Collect stores in a repository what one of its targets knows of damage, and reports whether that retains all chains.
+// id names the target in a file name, and epoch is that of the shipment. The report on an unreachable target stays.
+func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id string, epoch int) (bool, error) {
+	found, unread := recorded(ctx, target, finding.Master{Epoch: epoch})
+	name := path.Join(findingsDir, "target-"+id+reportExt)
+	if _, err := readReport(ctx, repo, name); unread == nil && !errors.Is(err, fs.ErrNotExist) {
+		var again []finding.Finding // a listing has no hash: one that is short must not clear a report
+		again, unread = recorded(ctx, target, finding.Master{Epoch: epoch})
+		found = append(found, again...)
+	}
+	if ctx.Err() != nil || errors.Is(unread, fault.Unreachable) {
+		return false, errors.Join(unread, ctx.Err())
+	}
+	found = withoutEchoes(found, epoch)
+	r := summarize(subjectOf(target), found)
+	if r.Epoch = epoch; r.Kind != finding.DamagedObjects && (unread != nil || slices.ContainsFunc(found, IsOfCopy)) {
+		r.Kind = DamagedTarget
+	}
+	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
+	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
+}
+
+// ReportEmptied stores in a repository whether a target, or the repository itself, still lacks the chains that it had
+// before it was emptied. Its log does not show them. id names the writer and that copy in a file name.
+func ReportEmptied(ctx context.Context, repo backend.Dir, target backend.Source, id string, lacks bool) error {
+	r := report{Subject: subjectOf(target)}
+	if target.String() == repo.String() {
+		r.Subject = "the repository " + repo.String()
+	}
+	if lacks {
+		r.Kind, r.Epoch = DamagedTarget, hints.Own(ctx, repo).Log.Head.Epoch
+	}
+	return r.store(ctx, repo, path.Join(findingsDir, id+reportExt))
+}
+
+func subjectOf(target backend.Source) string { return "the target " + target.String() }
+
+// Ask returns what a target knows of damage now, as far as it can be read. It adds to the report of Collect, which may
+// be some minutes old, and does not replace it.
+func Ask(ctx context.Context, target backend.Source) []finding.Finding {
+	found, _ := recorded(ctx, target, finding.Master{})
+	found = withoutEchoes(found, 0)
+	for i, f := range found {
+		if IsOfCopy(f) {
+			found[i].Kind = DamagedTarget
+		}
+	}
+	return found
+}
+
+// withoutEchoes leaves out what a target may have got from its source, now or in another epoch, when the hosts had
+// other roles. That would keep itself alive.
+func withoutEchoes(found []finding.Finding, epoch int) []finding.Finding {
+	return slices.DeleteFunc(found, func(f finding.Finding) bool {
+		return IsForwarded(f) || f.Epoch != 0 && f.Epoch != epoch || f.Kind == seeData || f.Kind == DamagedElsewhere
+	})
+}
+
+// PointTo records the absolute path of a damaged Data.fs in a repository of repozo, which has no log that names it.
+func PointTo(ctx context.Context, repo backend.Place, data string) error {
+	if len(slices.DeleteFunc(finding.Open(ctx, data, nil).All(), needsNoOldBackup)) == 0 {
+		return nil
+	}
+	if log, err := repository.ReadLog(repo).Listing(ctx); err != nil || len(log.Entries) > 0 {
+		return err
+	}
+	if r, err := repository.Open(ctx, repo); err != nil || len(r.Files()) == 0 {
+		return err
+	}
+	return report{Kind: seeData, Subject: data}.store(ctx, repo, path.Join(findingsDir, "data"+reportExt))
+}

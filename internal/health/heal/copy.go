@@ -1,0 +1,144 @@
+package heal
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+)
+
+// copy puts the file of From under a temporary name, checks it there, and renames it into place. Where the
+// temporary file cannot be read, it checks the bytes that were sent; the caller reads what is stored.
+func (r *Run) copy(ctx context.Context, name string, f *os.File, check func(backend.Source) error) error {
+	content, err := streams.NewStableFile(f)
+	if err == nil {
+		_, err = r.Place.Put(ctx, name, content, content.Size(), r.Progress)
+	}
+	if err != nil {
+		return err
+	}
+	crashpoint.At(ctx, "file copied")
+	var sent backend.Source = unfinished{r.Place}
+	if !isPlainDirectory(r.Place) {
+		sent = fetched{r.From, content}
+	}
+	if err := check(sent); err != nil {
+		return fault.New(nil, "the copy of %s is damaged on arrival: %s", name, err).
+			Remedy("check the disk and the memory of both hosts, then repair again")
+	}
+	if err := r.keep(ctx, name); err != nil {
+		return err
+	}
+	return layers.Resending(func() error { return r.Place.Replace(ctx, name) }, func() error {
+		_, err := r.Place.Put(ctx, name, content, content.Size(), nil)
+		return err
+	})
+}
+
+// KeptDir has the files of a repository that were replaced, as they were stored. Only a person removes them.
+const KeptDir = "damaged"
+
+// maxKept is how much is kept of a file that holds no data, such as an entry. A damaged inode may claim terabytes.
+const maxKept = 64 << 20
+
+// keep saves a file that is about to be replaced, unless it is missing or cannot be read.
+func (r *Run) keep(ctx context.Context, name string) error {
+	if layers.LocksOf(r.Place) != nil { // it has versions, and a copy would be locked
+		return nil
+	}
+	storage := layers.Storage(r.Place)
+	if _, err := storage.Facts(ctx, name); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	defer crashpoint.At(ctx, "file kept")
+	kept := KeptDir + "/" + strings.ReplaceAll(name, "/", "_") + "." + strings.ToLower(rand.Text()[:8])
+	// Any other name must never be free: another host would take it for the end of the log, or for a dropped name.
+	_, isLarge := repository.ParseFileName(name)
+	limit := int64(maxKept)
+	if isLarge || strings.HasPrefix(name, "blobs/") || path.Ext(name) == ".blobs" {
+		if limit = math.MaxInt64; storage.Rename(ctx, name, kept) == nil {
+			return nil
+		}
+	}
+	f, err := r.spool(ctx, storage, name, limit)
+	if IsLost(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer f.Close()
+	fi, err := f.Stat()
+	if err == nil {
+		_, err = storage.Put(ctx, kept, f, fi.Size(), nil)
+	}
+	if err != nil {
+		return err
+	}
+	return storage.Replace(ctx, kept)
+}
+
+// open returns a file for random access.
+func (r *Run) open(ctx context.Context, src backend.Source, name string) (*os.File, error) {
+	if where := src.String(); filepath.IsAbs(where) {
+		return backend.Dir(where).OpenAt(ctx, name)
+	}
+	return r.spool(ctx, src, name, math.MaxInt64)
+}
+
+// spool copies a file, up to a limit, to one without a name. It does not begin if that would fill the disk.
+func (r *Run) spool(ctx context.Context, src backend.Source, name string, limit int64) (*os.File, error) {
+	dir := cmp.Or(r.Spool, os.TempDir())
+	if place, ok := src.(backend.Place); ok {
+		if facts, err := place.Facts(ctx, name); err == nil { // else Open reports the cause
+			if err := durable.RequireSpace(dir, min(facts.Size, limit), "a copy of "+name); err != nil {
+				return nil, err
+			}
+		}
+	}
+	in, err := src.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	f, err := durable.CreateUnnamed(dir)
+	if err != nil {
+		return nil, err
+	}
+	if _, err = io.Copy(f, &streams.Meter{Ctx: ctx, R: io.LimitReader(in, limit)}); err != nil {
+		f.Close()
+		return nil, err
+	}
+	return f, nil
+}
+
+// unfinished gives the temporary file of a name in place of the file.
+type unfinished struct{ backend.Source }
+
+func (u unfinished) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return u.Source.Open(ctx, name+durable.TempSuffix)
+}
+
+// fetched gives an open file, whatever the name.
+type fetched struct {
+	backend.Source
+	content *streams.StableFile
+}
+
+func (f fetched) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return f.content.Open(ctx, name)
+}

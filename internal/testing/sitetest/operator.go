@@ -1,0 +1,183 @@
+package sitetest
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"zodbrepl/internal/testing/s3test"
+)
+
+// The operator gives up after so many steps, or so many tries of the same one.
+const maxSteps, maxRepeats = 12, 3
+
+// followSteps types the first step that check suggests, until it is OK on both hosts. If a command fails, the operator
+// goes on with the step that it suggests.
+func (s *site) followSteps() {
+	seen := map[string]int{}
+	for steps := 0; ; steps++ {
+		host, problem := s.check()
+		if host == "" {
+			if steps > 0 { // the master learns what the standby has reported since the last backup
+				s.pass(time.Minute)
+			}
+			return
+		}
+		if !s.isDisturbed {
+			s.fail("silence: without harm, check on %s reports %s", host, firstLine(problem))
+		}
+		step := firstStep.FindString(problem)
+		if seen[step]++; seen[step] > maxRepeats || steps == maxSteps {
+			s.fail("steps: they do not end %s", firstLine(problem))
+		}
+		for printed, depth := problem, 0; printed != "" && depth < 3; depth++ {
+			printed = s.typeStep(host, printed)
+		}
+		s.pass(time.Minute)
+	}
+}
+
+// check returns a host on which check is not OK, or "". The master refers to the standby for that host's problems.
+func (s *site) check() (host, printed string) {
+	code, ofMaster := s.run(s.master, "check")
+	if s.isUp(s.standby) && (code == 0 || strings.Contains(firstStep.FindString(ofMaster), "on the standby")) {
+		if code, printed := s.run(s.standby, "check"); code != 0 {
+			return s.standby, printed
+		}
+	}
+	if code != 0 {
+		return s.master, ofMaster
+	}
+	return "", ""
+}
+
+var (
+	// firstStep matches the alternatives of the first next step, from check or from an error.
+	firstStep = regexp.MustCompile(`(?m)^ *next: .*(\n +.*)*`)
+	// A command has options, paths, URLs, placeholders and numbers. Any other word is prose.
+	command = regexp.MustCompile(`\b(zodbrepl [a-z-]+|rm|mv)( ('[^']*'|main\b|(s3:|[-/A-Z\d])[^\s,;:)]*))*`)
+	// inapplicable matches an alternative that only shows something, or whose condition never holds here.
+	inapplicable = regexp.MustCompile(`zodbrepl (inspect|list|log) |only on a new standby|if no copy has|is a copy of`)
+	// sequel matches a line that is no alternative, but follows each of them.
+	sequel      = regexp.MustCompile(`^ *(next: +)?(after the repair|then|afterwards)\b`)
+	placeholder = regexp.MustCompile(`^[A-Z][A-Z.-]+$`)
+	asksForKey  = regexp.MustCompile(`next: (give the path of recovery.key with --key|run prune with recovery.key)`)
+	markerLine  = regexp.MustCompile(`store this line as that file: (.*)`)
+	undecided   = regexp.MustCompile(`directory\b[^/\n]*/?(log/[\d-]+): it has "` + unconfirmed + `".* either may be`)
+	objectName  = regexp.MustCompile(`s3://memory/(bucket/[\w./-]+) `)
+)
+
+// typeStep follows the first alternative that applies and says what to do. It returns the output of a command that
+// fails.
+func (s *site) typeStep(host, printed string) (failure string) {
+	defer s.observe()
+	if m := undecided.FindStringSubmatch(printed); m != nil {
+		s.accept(m[1])
+	}
+	isDone := false
+	for line := range strings.Lines(firstStep.FindString(printed)) {
+		if inapplicable.MatchString(line) || isDone && !sequel.MatchString(line) || s.isFutile(line) {
+			continue
+		}
+		commands := command.FindAllString(line, -1)
+		isDone = s.useConsole(line, printed) || isDone || commands != nil
+		for _, c := range commands {
+			if strings.Contains(line, "add your --keep options") {
+				c += fmt.Sprintf(" --keep-within %dd", s.keeps(targetIn(c))/day)
+			}
+			if code, printed := s.typeCommand(s.hostIn(line, host), c); code != 0 {
+				return printed
+			}
+		}
+	}
+	return ""
+}
+
+// isFutile reports whether an alternative does not apply because the operator gives up an expired base.
+func (s *site) isFutile(line string) bool {
+	return slices.ContainsFunc(s.expendable, func(n need) bool {
+		return strings.Contains(line, "unless there is a later one") ||
+			strings.Contains(line, "if you can put the file back") && n.where == targetIn(line)
+	})
+}
+
+// targetIn returns the target of a command that works on one.
+func targetIn(command string) string {
+	if strings.Contains(command, "s3://") {
+		return bucket
+	}
+	return directory
+}
+
+func (s *site) hostIn(step, otherwise string) string {
+	switch {
+	case strings.Contains(step, "on the master"):
+		return s.master
+	case strings.Contains(step, "on the standby"):
+		return s.standby
+	}
+	return otherwise
+}
+
+func (s *site) typeCommand(host, line string) (code int, printed string) {
+	words := strings.Fields(strings.NewReplacer("'", "", "RECOVERY.KEY", s.path("keys/recovery.key")).Replace(line))
+	if words[0] != "zodbrepl" {
+		s.shell(words)
+		return 0, ""
+	}
+	if i := slices.IndexFunc(words, placeholder.MatchString); i >= 0 {
+		s.fail("steps: the first one needs %s: %s", words[i], line)
+	}
+	if words[1] == "watch" {
+		words = append(words, "--once")
+	}
+	s.note("the operator types:")
+	code, printed = s.run(host, words[1:]...)
+	if code != 0 && asksForKey.MatchString(printed) {
+		return s.run(host, append(words[1:], "--key", s.path("keys/recovery.key"))...)
+	}
+	return code, printed
+}
+
+// useConsole follows a step that needs the tools of the store, and reports whether it is one.
+func (s *site) useConsole(step, problem string) (isDone bool) {
+	s.store.With(func(c *s3test.Contents) {
+		switch line, name := markerLine.FindStringSubmatch(step), objectName.FindStringSubmatch(problem); {
+		case strings.Contains(step, "restore the objects with the tools of the store"):
+			for key, o := range c.Objects {
+				o.Frozen = false
+				c.Objects[key] = o
+			}
+		case line != nil:
+			c.Objects[bucket+"zodbrepl.encrypted"] = s3test.Object{Content: line[1] + "\n", Written: c.Now}
+		case name != nil && strings.Contains(step, "then remove it"):
+			delete(c.Objects, name[1])
+		default:
+			return
+		}
+		s.note("the operator does that in the console of the store")
+		isDone = true
+	})
+	return isDone
+}
+
+// shell removes or renames files of the site.
+func (s *site) shell(words []string) {
+	s.note("the operator types: %s", strings.Join(words, " "))
+	var names []string
+	for _, word := range words {
+		if name, ok := strings.CutPrefix(word, s.root+"/"); ok {
+			names = append(names, name)
+		}
+	}
+	if words[0] == "rm" {
+		for _, name := range names {
+			s.remove(name)
+		}
+	} else if len(names) == 2 {
+		s.must(os.Rename(s.path(names[0]), s.path(names[1])))
+	}
+}

@@ -1,0 +1,252 @@
+package sitetest
+
+import (
+	"fmt"
+	"maps"
+	"net/url"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"filippo.io/age"
+
+	"zodbrepl/internal/testing/s3test"
+)
+
+// Product is what is tested.
+type Product struct {
+	Run  func(args []string) (code int, printed string) // runs a command line in this process
+	Cron string                                         // the packaged cron file
+	// Uneven: in a History, one copy retains its backups for longer than the others.
+	Uneven bool
+	Small  bool // the site has no bucket and no standby, so no copy outvotes another
+	// Packed: before a single harm the database was packed, and unless the site is Small, its standby was promoted.
+	Packed  bool
+	Patches Patches
+	Trace   bool // log the trace also without a failure
+}
+
+const (
+	day        = 24 * time.Hour
+	keepWithin = 40 * day
+	keepLonger = 190 * day
+	fullEvery  = 200 * day
+	lockLength = 200 * day // longer than any stretch of the schedule that is skipped
+
+	// The paths of the copies. Those of a host follow its name.
+	directory  = "directory/"
+	bucket     = "bucket/"
+	repository = "/repository/"
+	live       = "/zeo/"
+
+	unmounted = "unmounted/" // has the files of the directory while that is down
+	keyHolder = "vault"      // the host that has recovery.key
+)
+
+// beginning is a Monday in the past of the real clock.
+var beginning = time.Date(2024, 1, 1, 12, 0, 0, 0, time.UTC)
+
+const configuration = `keep-within: %dd
+prune-targets: true
+full-every: %dd
+max-audit-age: 3d
+max-copy-verify-age: 30d
+min-free: 1M
+accept-handover: true
+scratch: ROOT/HOST/scratch
+storages:
+  main:
+    data: ROOT/HOST/zeo/Data.fs
+    blobs: ROOT/HOST/zeo/blobs
+    repository: ROOT/HOST/repository
+    from: ROOT/directory
+    targets:
+      - %s
+`
+
+type site struct {
+	Product
+	model
+	t          *testing.T
+	root       string
+	store      *s3test.Memory
+	policy     s3test.Interceptor
+	identities []age.Identity
+	jobs       []job
+	files      map[string]file
+	decoded    map[string]*decoded
+	trace      []string
+
+	longer          string // the target with keepLonger
+	master, standby string
+	down            string   // the target or the standby that has an outage
+	damagedFulls    []string // that have bytes of a harmed Data.fs
+	hasForgotten    bool     // the master has lost its hints
+	hasOrphans      bool     // a list or an entry was harmed, so a prune may have left blobs behind
+	expendable      []need   // the harmed files of which isExpendable holds
+	isDisturbed     bool     // since the last time that all was well
+	awaitsAllClear  bool
+}
+
+func (p Product) newSite(t *testing.T) *site {
+	t.Setenv("ZODBREPL_CONFIG", "")
+	t.Setenv("ZODBREPL_NODE_NAME", "")
+	root, err := os.MkdirTemp("", "site")
+	s := &site{Product: p, t: t, root: root, store: s3test.StartMemory(t), master: "bms1", standby: "bms2",
+		decoded: map[string]*decoded{}, model: newModel()}
+	s.must(err)
+	t.Cleanup(func() { os.RemoveAll(root) })
+	t.Setenv("ZODBREPL_SCRATCH", t.TempDir()) // drill -r would share the default with other test processes
+	s.readSchedule()
+	return s
+}
+
+// simulate runs a part of the site's life in simulated time, from a moment on.
+func (s *site) simulate(t *testing.T, from time.Time, life func()) {
+	synctest.Test(t, func(t *testing.T) {
+		s.t, s.trace = t, nil
+		defer func() {
+			if t.Failed() || s.Trace {
+				s.note("files: %s", slices.Sorted(maps.Keys(s.files)))
+				t.Log("trace:\n" + s.shorten(strings.Join(s.trace, "\n")))
+			}
+		}()
+		time.Sleep(time.Until(from))
+		life()
+	})
+}
+
+// install sets up the hosts, and makes the first backup.
+func (s *site) install() {
+	s.mustRun(keyHolder, "keygen", "-o", s.path("keys"))
+	var err error
+	s.identities, err = age.ParseIdentities(strings.NewReader(s.read("keys/recovery.key")))
+	s.must(err)
+	text := fmt.Sprintf(configuration, keepWithin/day, fullEvery/day, s.target(directory))
+	if !s.Small {
+		text += "      - " + s.target(bucket) + "\n"
+	}
+	for _, host := range []string{s.master, s.standby} {
+		s.write(host+".yaml", strings.NewReplacer("ROOT", s.root, "HOST", host).Replace(text))
+		s.write(host+live+"blobs/.layout", "lawn")
+		s.must(os.Chmod(s.path(host+live+"blobs"), 0o755)) // so a standby's blobs are no hard links
+		for _, dir := range []string{host + repository, host + "/scratch", directory} {
+			s.must(os.MkdirAll(s.path(dir), 0o750))
+		}
+	}
+	s.write(s.master+live+"Data.fs", s.db.bytes())
+	if s.Patches.any() {
+		s.commit(1, 2, ballast)
+	} else {
+		s.commit(1, 2)
+	}
+	s.pass(time.Minute)
+}
+
+// target returns the line of a target in the configuration.
+func (s *site) target(where string) string {
+	address, options := s.address(where, "writer.key"), url.Values{}
+	if where == s.longer {
+		options.Set("keep-within", fmt.Sprintf("%dd", keepLonger/day))
+	}
+	if s.Patches.in(where) {
+		options.Set("patches", "yes")
+	}
+	switch {
+	case len(options) == 0:
+		return address
+	case where == bucket:
+		return address + "&" + options.Encode()
+	}
+	return "file://" + address + "?" + options.Encode()
+}
+
+// keeps returns how long the policy of a copy retains a recovery point.
+func (s *site) keeps(where string) time.Duration {
+	if where == s.longer {
+		return keepLonger
+	}
+	return keepWithin
+}
+
+// address returns the path or URL of a repository or target.
+func (s *site) address(where, key string) string {
+	if where == bucket {
+		return s.store.URL("bucket", fmt.Sprintf("lock=%dd", lockLength/day), "key="+s.path("keys/"+key))
+	}
+	return s.path(where)
+}
+
+// logIn makes this process one of a host.
+func (s *site) logIn(host string) {
+	config := s.path(host + ".yaml")
+	if host == keyHolder {
+		config = ""
+	}
+	os.Setenv("ZODBREPL_CONFIG", config)
+	os.Setenv("ZODBREPL_NODE_NAME", host)
+}
+
+func (s *site) run(host string, args ...string) (code int, printed string) {
+	s.logIn(host)
+	s.store.With(func(c *s3test.Contents) {
+		if c.Now, c.Intercept = time.Now(), s.policy; s.down == bucket {
+			c.Intercept = unavailable
+		}
+	})
+	if host == s.standby && (args[0] == "check" || args[0] == "verify") {
+		defer s.lockAsWatch().Close()
+	}
+	s.note("%s$ zodbrepl %s", host, strings.Join(args, " "))
+	code, printed = s.Run(append([]string{"zodbrepl"}, args...))
+	for line := range strings.Lines(printed) {
+		line, _, _ = strings.Cut(strings.TrimRight(line, "\n"), " | ") // the measures of check
+		s.trace = append(s.trace, "        "+line)
+	}
+	if code != 0 {
+		s.trace = append(s.trace, fmt.Sprint("        exit code ", code))
+	}
+	return code, printed
+}
+
+func (s *site) mustRun(host string, args ...string) {
+	if code, _ := s.run(host, args...); code != 0 {
+		s.fail("steps: %s exits with code %d", args[0], code)
+	}
+}
+
+// lockAsWatch holds ZODB's lock on the standby. A watch that kept running would poll through every simulated second.
+func (s *site) lockAsWatch() *os.File {
+	name := s.standby + live + "Data.fs.lock"
+	s.write(name, fmt.Sprintf(" %d\n", os.Getpid()))
+	f, err := os.Open(s.path(name))
+	s.must(err)
+	s.must(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB))
+	return f
+}
+
+func (s *site) note(format string, args ...any) {
+	s.trace = append(s.trace, time.Now().UTC().Format("Mon 01-02 15:04 ")+fmt.Sprintf(format, args...))
+}
+
+var endpoint = regexp.MustCompile(`endpoint=[^&\s]*&`)
+
+func (s *site) shorten(text string) string {
+	return endpoint.ReplaceAllString(strings.ReplaceAll(text, s.root, ""), "")
+}
+
+func (s *site) fail(format string, args ...any) {
+	s.t.Fatal(s.shorten(fmt.Sprintf(format, args...)))
+}
+
+func (s *site) must(err error) {
+	if err != nil {
+		s.t.Helper()
+		s.t.Fatal(err)
+	}
+}
