@@ -68,12 +68,12 @@ GOTESTFLAGS ?= -count=1
 SHM := $(shell [ -w /dev/shm ] && [ "$$(df --output=avail -k /dev/shm 2>/dev/null | tail -n 1)" -ge 2097152 ] && \
 	echo /dev/shm)
 ifneq ($(SHM),)
-test race interop seaweedfs hosts mounts bench-mounts kill lastcopy walk years: export TMPDIR := $(SHM)
+test test-root race interop seaweedfs hosts mounts bench-mounts kill lastcopy walk years: export TMPDIR := $(SHM)
 endif
 
 # With the same options everywhere, the dependencies are compiled once, and all clones share them. The compiler and
 # the tests are faster when they collect garbage less often. make lint runs vet.
-CHECKS := s3-server test race interop seaweedfs hosts mounts lint kill lastcopy walk years cluster explore
+CHECKS := s3-server test test-root race interop seaweedfs hosts mounts lint kill lastcopy walk years cluster explore
 $(CHECKS) demo dist bench-mounts: export GOFLAGS := -trimpath -buildvcs=false $(GOFLAGS)
 $(CHECKS): export GOGC := 300
 GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
@@ -113,14 +113,25 @@ test: s3-server ## the product, in small scopes, with fixed seeds and without an
 	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 3 -timeout $(if $(FULL),2h,20m) $(GOTESTFLAGS) \
 		$(PRODUCT) $(if $(FULL)$(TEST_SCRIPTS),$(SCRIPTS))
 
+# For .ci/run. Without root, make test writes a line to TEST_ROOT_LIST for each test that needs it: package and name.
+.PHONY: test-root
+test-root:
+	test -s "$$TEST_ROOT_LIST"
+	CGO_ENABLED=0 $(GOTEST) $(SHORT) -p 3 -timeout $(if $(FULL),2h,20m) $(GOTESTFLAGS) \
+		-run "^($$(cut -d' ' -f2 "$$TEST_ROOT_LIST" | sort -u | paste -sd'|'))\$$" \
+		$$(cut -d' ' -f1 "$$TEST_ROOT_LIST" | sort -u)
+
 .PHONY: test-all
 test-all: ## every test at full size, with a new seed or TEST_SEED; needs root; installs what it needs
 	FULL=1 HISTORIES=150 .ci/run lint test race interop seaweedfs hosts+walk mounts demo
 
+.PHONY: c-compiler
+c-compiler:
+	@command -v "$$($(GO) env CC)" >/dev/null || scripts/debian.sh gcc:build-essential
+
 # The years of the simulated site start the same goroutines as its tables, which would only add time.
 .PHONY: race
-race: s3-server ## the tests of concurrency (FULL=1: all tests, in small scopes) under the race detector; needs gcc
-	@command -v "$$($(GO) env CC)" >/dev/null || scripts/debian.sh gcc:build-essential
+race: s3-server c-compiler ## the tests of concurrency (FULL=1: all, in small scopes) under the race detector
 ifneq ($(FULL),)
 	$(RACE) -p 4 -skip 'TestASiteSurvives(Each|Two|AHarm)' ./...
 else

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // enough is more than a run reads of Data.fs that only proves that nothing changed, and less than the database.
@@ -159,7 +160,7 @@ func TestEveryAccountOfTheRepositoryCanUseWhatABackupMakes(t *testing.T) {
 	w.data = realFile(t, "blobs.fs")
 	require.NoError(t, os.Chmod(string(w.repo), 0o775))
 	owner := os.Geteuid()
-	if owner == 0 { // nobody else may give files away
+	if testkit.IsRoot(t) { // nobody else may give files away
 		owner = 12345
 		require.NoError(t, os.Chown(string(w.repo), owner, os.Getegid()))
 	}

@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
@@ -363,7 +364,7 @@ func TestBlobsBelongToTheOwnerOfTheDirectory(t *testing.T) {
 	s.history()
 	dir := filepath.Dir(s.out)
 	require.NoError(t, os.Chmod(dir, 0o750))
-	if os.Geteuid() == 0 {
+	if testkit.IsRoot(t) {
 		require.NoError(t, os.Chown(dir, 12345, 12345))
 	}
 	_, err := s.recover(func(o *restore.RecoverOptions) { o.Blobs.Link = true })
@@ -372,7 +373,7 @@ func TestBlobsBelongToTheOwnerOfTheDirectory(t *testing.T) {
 		fi, err := os.Stat(filepath.Join(s.dir, name))
 		require.NoError(t, err)
 		require.Equal(t, fs.FileMode(0o440), fi.Mode())
-		if os.Geteuid() == 0 {
+		if testkit.IsRoot(t) {
 			require.EqualValues(t, 12345, fi.Sys().(*syscall.Stat_t).Uid)
 		}
 	}

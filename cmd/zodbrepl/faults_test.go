@@ -48,9 +48,7 @@ func busySite(t *testing.T, dir string) {
 
 // Whatever fails, the error names the data that is unchanged and the next step.
 func TestAnErrorOfAPlaceHasARemedy(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("it mounts file systems")
-	}
+	testkit.NeedRoot(t, "it mounts file systems")
 	if underRace() {
 		t.Skip("its 500 processes find no race that others do not, and take minutes")
 	}
@@ -133,9 +131,7 @@ func TestAnErrorOfAPlaceHasARemedy(t *testing.T) {
 }
 
 func TestCheckIsNotOKWithoutInodesOrWithABlobThatCannotBeRead(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("it mounts file systems")
-	}
+	testkit.NeedRoot(t, "it mounts file systems")
 	const fill = "cp -a $D $D.copy && mount -t tmpfs -o nr_inodes=500 tmpfs $D && cp -a $D.copy/. $D && " +
 		"zodbrepl backup -f master/Data.fs -r repo --blobs master/blobs && " +
 		"i=0; while true 2>/dev/null >$D/fill$i; do i=$((i+1)); done"

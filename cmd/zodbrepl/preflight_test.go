@@ -9,6 +9,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func TestAPreflightTriesTheConnection(t *testing.T) {
@@ -38,7 +39,7 @@ func TestAPreflightTriesTheConnection(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(os.Getenv("HOME"), ".ssh", "known_hosts"), []byte(known), 0o600))
 	sees(1, other.URL(other.Dir), "the server does not support fsync@openssh.com")
 
-	if os.Geteuid() == 0 {
+	if testkit.IsRoot(t) {
 		require.NoError(t, os.Chown(other.Dir, 0, zope))
 		sees(1, other.URL(other.Dir), "do not get the group of the directory")
 		require.NoError(t, os.Chown(other.Dir, 0, 0))

@@ -32,9 +32,7 @@ type accounts struct {
 }
 
 func newAccounts(t *testing.T, umask int) *accounts {
-	if os.Geteuid() != 0 {
-		t.Skip("only root can run commands as two users")
-	}
+	testkit.NeedRoot(t, "it runs commands as two users")
 	a := &accounts{T: t, dir: t.TempDir(), umask: umask}
 	require.NoError(t, os.Chmod(filepath.Dir(a.dir), 0o755))
 	a.binary = a.path("zodbrepl")

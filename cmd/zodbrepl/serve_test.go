@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport/ssh"
 )
 
@@ -182,9 +183,7 @@ func TestMomentsOfSeveralDatabasesAreServedAtOnce(t *testing.T) {
 }
 
 func TestAFullScratchDiskIsLeftEmpty(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("it mounts a file system")
-	}
+	testkit.NeedRoot(t, "it mounts a file system")
 	dir := t.TempDir()
 	data, repo := filepath.Join(dir, "Data.fs"), filepath.Join(dir, "repo")
 	require.NoError(t, os.Mkdir(repo, 0o755))

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/standby"
 )
@@ -124,8 +125,9 @@ func TestSystemdHearsHowAWatchStands(t *testing.T) {
 
 // systemd accepts notifications only from the process that it has started, and watches that one.
 func TestEachServiceNotifiesFromItsOwnProcessOnAHostWithAMountThatMayHang(t *testing.T) {
+	testkit.NeedRoot(t, "it mounts a file system")
 	if exec.Command("unshare", "-m", "test", "-w", "/dev/fuse").Run() != nil {
-		t.Skip("only root can mount")
+		t.Skip("this host cannot mount FUSE file systems")
 	}
 	// No process serves the mount, and no command uses it.
 	const mounted = `mount -i -t fuse.sshfs -o fd=3,rootmode=40000,user_id=0,group_id=0 none mnt 3<>/dev/fuse &&

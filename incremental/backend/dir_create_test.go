@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/kernel"
+	"zodbrepl/internal/testing/testkit"
 )
 
 const entryName = "log/00001-0000000042"
@@ -227,9 +228,7 @@ func TestTemporaryNamesAreRecognised(t *testing.T) {
 }
 
 func TestRootGivesWhatItCreatesToTheOwnerOfTheRepository(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root may give files away")
-	}
+	testkit.NeedRoot(t, "it changes the owner of files")
 	d := Dir(t.TempDir())
 	require.NoError(t, os.Chown(string(d), 12345, 54321))
 	require.NoError(t, os.Chmod(string(d), 0o775))
@@ -245,9 +244,7 @@ func TestRootGivesWhatItCreatesToTheOwnerOfTheRepository(t *testing.T) {
 
 // Everybody may write to such a directory, so its owner is not the user of the repository.
 func TestRootGivesWhatItCreatesInASharedDirectoryToWhoeverBeganTheLog(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root may give files away")
-	}
+	testkit.NeedRoot(t, "it changes the owner of files")
 	d := Dir(t.TempDir())
 	require.NoError(t, os.Chmod(string(d), 0o777|fs.ModeSticky))
 	require.NoError(t, os.Mkdir(d.Path("log"), 0o700))

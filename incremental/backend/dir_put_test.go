@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/internal/sys/kernel"
+	"zodbrepl/internal/testing/testkit"
 )
 
 func mustPut(t *testing.T, d Dir, name, content string) {
@@ -93,9 +94,7 @@ func TestWithoutHardLinksPublishReplacesNothing(t *testing.T) {
 
 // A watch that an operator starts as root writes a standby status; later the user of the ZEO server does.
 func TestRootGivesTheDirectoriesThatItMakesToTheOwnerOfTheRepository(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root may give files away")
-	}
+	testkit.NeedRoot(t, "it changes the owner of files")
 	d := Dir(t.TempDir())
 	require.NoError(t, os.Chown(string(d), 12345, 54321))
 	require.NoError(t, os.Chmod(string(d), 0o775))

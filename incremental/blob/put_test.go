@@ -19,6 +19,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // content returns what the blob of an oid holds; that of oid 2 is empty, and that of oid 3 large.
@@ -121,7 +122,7 @@ func TestNobodyMayWriteToABlob(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		require.NoError(t, os.Chmod(dir, c.dir))
-		if os.Geteuid() == 0 {
+		if testkit.IsRoot(t) {
 			require.NoError(t, os.Chown(dir, 12345, 54321))
 		}
 		tree := openTree(t, dir, c.layout)
@@ -134,7 +135,7 @@ func TestNobodyMayWriteToABlob(t *testing.T) {
 			fi, err := os.Stat(path)
 			require.NoError(t, err)
 			require.Equal(t, mode, fi.Mode().Perm(), path)
-			if os.Geteuid() == 0 {
+			if testkit.IsRoot(t) {
 				require.EqualValues(t, 12345, fi.Sys().(*syscall.Stat_t).Uid)
 			}
 		}
@@ -176,7 +177,7 @@ func TestALinkedBlobCanBeReadLikeACopy(t *testing.T) {
 	source := filled(t, filestorage.Bushy, 5)
 	require.NoError(t, os.Chmod(source.Path(b[0].ID), 0o400))
 	require.True(t, put(source, openTree(t, t.TempDir(), Store)))
-	if os.Geteuid() != 0 {
+	if !testkit.IsRoot(t) {
 		return
 	}
 	for _, owner := range [][2]int{{12345, 0}, {0, 12345}} {

@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/testing/testkit"
 )
 
 func names(t *testing.T, dir string) (out []string) {
@@ -86,9 +88,7 @@ func TestASymbolicLinkInThePlaceOfTheTemporaryFileIsNotFollowed(t *testing.T) {
 }
 
 func TestWhatRootWritesBelongsToTheOwnerOfTheDirectory(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root may change the owner")
-	}
+	testkit.NeedRoot(t, "it changes the owner of files")
 	dir := t.TempDir()
 	require.NoError(t, os.Chown(dir, 12345, 54321))
 	path := filepath.Join(dir, "f")

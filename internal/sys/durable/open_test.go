@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/testing/testkit"
 )
 
 const (
@@ -22,9 +24,7 @@ type trap struct {
 }
 
 func newTrap(t *testing.T) trap {
-	if os.Geteuid() != 0 {
-		t.Skip("only root can be led")
-	}
+	testkit.NeedRoot(t, "other users follow every symbolic link")
 	top := t.TempDir()
 	tr := trap{T: t, dir: filepath.Join(top, "zeo"), precious: filepath.Join(top, "precious")}
 	tr.path = filepath.Join(tr.dir, "Data.fs")
