@@ -79,7 +79,7 @@ func TestAMomentWhoseBlobsWerePackedAwayNamesThoseBesideIt(t *testing.T) {
 	require.ErrorIs(t, err, fault.Corrupt)
 	require.ErrorContains(t, err, "is missing 2 blobs of this recovery point, all of them old revisions; for example")
 	require.ErrorContains(t, err, "no repository has it")
-	require.NotContains(t, fault.Next(err), "copy them from there")
+	require.NotContains(t, fault.Next(err), "zodbrepl repair", "no copy can have these blobs")
 	require.Contains(t, fault.Next(err), "--skip-missing-blobs")
 	near := regexp.MustCompile(`--at (\S+)`).FindAllStringSubmatch(fault.Next(err), -1)
 	require.Len(t, near, 2, fault.Next(err))

@@ -71,7 +71,7 @@ func TestCommitsIntoAReplacedDataFsAreNoticedAndRescued(t *testing.T) {
 				r := tryAt(t, "", with(command)...)
 				require.Equal(t, command == "status", r.code == 0, command)
 				require.Contains(t, r.stdout+r.stderr, "commits into another file", command)
-				require.NotContains(t, r.stdout+r.stderr, "stop the server and recover", command)
+				require.NotContains(t, r.stdout+r.stderr, "zodbrepl recover", command)
 			}
 			require.Contains(t, zodbrepl(t, "recover", "-r", repo, "--dry-run"), last, "the backup has saved them")
 
