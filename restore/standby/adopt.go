@@ -3,8 +3,10 @@ package standby
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
@@ -16,11 +18,22 @@ import (
 	"zodbrepl/restore/node"
 )
 
+// adoption is one attempt to make a standby of a Data.fs that has no state.
+type adoption struct {
+	local        *dataFile
+	source       *source
+	promoting    bool // the Data.fs may be a master's that has lost its state file
+	ignoresLater bool // files of a later format are skipped
+	logger       *slog.Logger
+	now          func() time.Time
+}
+
 // adopt gives a state to a Data.fs that has none, if it is a prefix of the newest chain of the repository. It reads
 // the whole file: no record vouches for its bytes.
-func (s *follower) adopt(ctx context.Context) error {
-	c, err := catalog.Read(ctx, s.src, catalog.Options{})
-	if err == nil && !s.ignoresLater {
+func (a adoption) adopt(ctx context.Context) error {
+	data, src := a.local.path, a.source.place
+	c, err := catalog.Read(ctx, src, catalog.Options{})
+	if err == nil && !a.ignoresLater {
 		err = repository.FirstLater(c.Others)
 	}
 	if err != nil {
@@ -28,26 +41,26 @@ func (s *follower) adopt(ctx context.Context) error {
 	}
 	if len(c.Chains) == 0 {
 		return fault.New(fault.Gap, "%s has no backup chain to compare with %s, which has no state file",
-			s.src, s.data).
+			src, data).
 			Keeping("Data.fs is unchanged").Remedy("run on the master: zodbrepl backup, then zodbrepl ship")
 	}
 	chain := c.Newest()
 	chain.Increments = slices.DeleteFunc(chain.Increments, catalog.IsJournal) // a state names an entry
-	master, err := node.OfMaster(ctx, s.data, repository.ReadLog(s.src))
+	master, err := node.OfMaster(ctx, data, repository.ReadLog(src))
 	switch {
 	case err != nil:
 		return node.Unreadable(err)
-	case master.Owns && !s.promoting: // a watch that is started on the master by mistake
-		return fault.New(fault.Refused, "%s is backed up into %s: this host is the master", s.data, s.src).
+	case master.Owns && !a.promoting: // a watch that is started on the master by mistake
+		return fault.New(fault.Refused, "%s is backed up into %s: this host is the master", data, src).
 			Keeping("nothing was changed").
 			Remedy("run watch on the standby instead\n"+
 				"if another host has been promoted: %s", fault.Run("rejoin"))
 	}
-	ext, err := s.file.Committed(ctx, filestorage.MagicSize)
+	ext, err := a.local.file.Committed(ctx, filestorage.MagicSize)
 	if err != nil {
 		return err
 	}
-	s.logger.Info("comparing a Data.fs that has no state with the chain", "data", s.data, "bytes", ext.End,
+	a.logger.Info("comparing a Data.fs that has no state with the chain", "data", data, "bytes", ext.End,
 		"chain", chain.Stamp)
 	// Those that Data.fs has, and one of which it has a part.
 	held, next := chain.Increments, []repository.Increment(nil)
@@ -56,31 +69,32 @@ func (s *follower) adopt(ctx context.Context) error {
 	}
 	for _, inc := range slices.Concat(held, next) {
 		if inc.Entry == nil {
-			return s.refuse(fmt.Sprintf("%s of the chain has no entry in the log", inc.File),
+			return a.refuse(fmt.Sprintf("%s of the chain has no entry in the log", inc.File),
 				fault.Stepf("to keep this Data.fs, run on the master: zodbrepl backup, which adds the entry, then "+
 					"zodbrepl ship\n"+
-					"otherwise move %s away", s.data))
+					"otherwise move %s away", data))
 		}
 	}
 	// An end hash is not enough for a file without a state: its bytes in the middle may be damaged.
-	different, err := repository.FirstDifferent(ctx, s.file, held, nil)
+	different, err := repository.FirstDifferent(ctx, a.local.file, held, nil)
 	switch {
 	case err != nil:
 		return err
 	case different >= 0:
-		return s.differs(chain, held[different])
+		return a.differs(chain, held[different])
 	}
-	st := s.state
+	st := a.local.state.current
 	st.Role = node.Standby
-	same := &streams.Comparer{With: s.file, End: ext.End}
+	same := &streams.Comparer{With: a.local.file, End: ext.End}
 	if len(held) > 0 {
 		last := held[len(held)-1]
-		s.log = repository.OpenLog(s.src)
-		if st.Zeros, err = s.zeros(ctx, *last.Entry); err != nil {
+		a.source.log = repository.OpenLog(src)
+		st.Zeros, err = a.source.zeros(ctx, *last.Entry, st.Led())
+		if err != nil {
 			return err
 		}
 		st.Lineage = last.Entry.Lineage
-		st.Applied = node.Applied{Boundary: last.Boundary(), Stamp: last.Stamp, Time: s.now().UTC()}
+		st.Applied = node.Applied{Boundary: last.Boundary(), Stamp: last.Stamp, Time: a.now().UTC()}
 		same.Pos = last.End
 	}
 	for _, inc := range next {
@@ -88,66 +102,67 @@ func (s *follower) adopt(ctx context.Context) error {
 			return err
 		}
 		if same.Pos < ext.End {
-			return s.differs(chain, inc)
+			return a.differs(chain, inc)
 		}
 	}
 	if same.Pos == ext.End {
 		if ext.InFlight > 0 { // damage can make a commit look unfinished
-			if err := s.keepTail(ext.End); err != nil {
+			if err := a.local.keepTail(ext.End); err != nil {
 				return err
 			}
 		}
-		return s.adopted(st)
+		return a.adopted(st)
 	}
 	for _, p := range chain.Problems {
 		if fault.IsUnusable(p) {
 			return fault.New(fault.Gap, "%s ends at position %d, the chain %s can be compared up to %d only",
-				s.data, ext.End, chain.Stamp, chain.End()).
+				data, ext.End, chain.Stamp, chain.End()).
 				Because(p).Keeping("Data.fs is unchanged").Remedy("%s", bringAgain)
 		}
 	}
-	return s.refuse(fmt.Sprintf("it has transactions up to %s, but the chain %s ends at %s: "+
+	return a.refuse(fmt.Sprintf("it has transactions up to %s, but the chain %s ends at %s: "+
 		"Data.fs is ahead of the repository", ext.Last, chain.Stamp, st.Applied.LastTID),
 		fault.Stepf("if this is a copy of the master's Data.fs, back up and ship on the master, then start watch "+
 			"again\n"+
-			"if this host was the master: %s", s.rejoin("REPOSITORY")))
+			"if this host was the master: %s", a.local.rejoin("REPOSITORY")))
 }
 
 // refuse returns the divergence of a Data.fs without a state. how completes the sentence that begins with this.
-func (s *follower) refuse(how string, next fault.Step) error {
-	return fault.New(fault.Diverged, "%s is not a standby yet, and %s", s.data, how).Keeping("Data.fs is unchanged").
-		Remedy("%s", next)
+func (a adoption) refuse(how string, next fault.Step) error {
+	return fault.New(fault.Diverged, "%s is not a standby yet, and %s", a.local.path, how).
+		Keeping("Data.fs is unchanged").Remedy("%s", next)
 }
 
 // differs returns the divergence of a Data.fs without a state inside an increment of the chain.
-func (s *follower) differs(chain repository.Chain, inc repository.Increment) error {
+func (a adoption) differs(chain repository.Chain, inc repository.Increment) error {
 	whose := ""
 	if e := chain.Last().Entry; e != nil && e.Host != history.Unrecorded {
 		whose = fmt.Sprintf(" of the master %s", history.Printable(e.Host))
 	}
-	return s.refuse(
-		fmt.Sprintf("it differs from the backups%s in %s (chain %s, between positions %d and %d)", whose, s.src,
-			chain.Stamp, inc.Start, inc.End),
+	return a.refuse(
+		fmt.Sprintf("it differs from the backups%s in %s (chain %s, between positions %d and %d)", whose,
+			a.source.place, chain.Stamp, inc.Start, inc.End),
 		fault.Stepf("if this host was the master, save its own transactions and make it a standby: %s\n"+
 			"if this Data.fs is an old copy or another database, move it away: watch then builds a new one",
-			s.rejoin("REPOSITORY")))
+			a.local.rejoin("REPOSITORY")))
 }
 
 // adopted cuts off what Data.fs has of an increment that it does not have whole, and writes its state. A crash before
 // the end leaves a Data.fs without a state, which is adopted again.
-func (s *follower) adopted(st node.State) (err error) {
-	before := s.state
-	if s.state = st; st.Applied.Position == 0 {
-		s.found, err = s.file.Size()
+func (a adoption) adopted(st node.State) (err error) {
+	before := a.local.state.current
+	a.local.state.current = st
+	if st.Applied.Position == 0 {
+		a.local.found, err = a.local.file.Size()
 		return err // only a part of the full, which will replace it
 	}
-	if err = durable.SyncDir(filepath.Dir(s.data)); err == nil { // it may have been copied here just now
-		err = s.cut()
+	if err = durable.SyncDir(filepath.Dir(a.local.path)); err == nil { // it may have been copied here just now
+		err = a.local.cut()
 	}
 	if err != nil {
-		s.state = before
+		a.local.state.current = before
 		return err
 	}
-	s.logger.Info("adopted", "data", s.data, "position", st.Applied.Position, "tid", st.Applied.LastTID)
+	a.logger.Info("adopted", "data", a.local.path, "position", st.Applied.Position, "tid", st.Applied.LastTID)
 	return nil
 }

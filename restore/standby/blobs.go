@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -41,22 +43,43 @@ const blobJobs = 32
 // keptFree is how many bytes blobs leave free, for the state: it must be able to tell that the disk is full.
 const keptFree = 16 << 20
 
-// useBlobs finds the path of the blob directory of this run. findBlobDirectory looks at the directory, as a promotion
+// blobCopier fills the blob directory of a standby from the repository. The state has the path of that directory. A
+// method that gets the state file may write it: a new directory is recorded before its first blob.
+type blobCopier struct {
+	// A goroutine that hangs in the blob directory may read these fields at any time after useBlobs.
+	data      string // path of Data.fs
+	src       backend.Place
+	options   BlobOptions
+	promoting bool // blobs that cannot be copied are given up
+	accepts   bool // the node accepts a handover, so it must know whether blobs are left out
+	searches  bool // examine may read the entries of the whole chain: too much for each run from cron
+	disk      *blobDisk
+	observer  Observer
+	logger    *slog.Logger
+
+	lacking  int64 // blobs that a promotion went on without
+	failure  error // why the promotion copies no more blobs
+	shared   bool  // the permissions of the blob directory's marks were checked
+	leftOut  bool  // the repository has blobs, and this node has neither a directory nor BlobOptions.None
+	examined bool  // examine has updated the finding about blobs that are left out
+}
+
+// useBlobs puts the path of this run's blob directory into st. findDirectory looks at the directory, as a promotion
 // goes on without it.
-func (s *follower) useBlobs(ctx context.Context) error {
-	before := s.state.Blobs
+func (c *blobCopier) useBlobs(ctx context.Context, st *node.State) error {
+	before := st.Blobs
 	switch {
-	case s.blobs.None:
-		s.state.Blobs = nil
+	case c.options.None:
+		st.Blobs = nil
 		return nil
-	case s.blobs.Directory == "":
+	case c.options.Directory == "":
 		return nil
 	}
-	dir, err := filepath.Abs(s.blobs.Directory)
+	dir, err := filepath.Abs(c.options.Directory)
 	if err != nil {
 		return err
 	}
-	if repo, err := filepath.Abs(s.blobs.Store); s.blobs.Store != "" && err == nil &&
+	if repo, err := filepath.Abs(c.options.Store); c.options.Store != "" && err == nil &&
 		strings.HasPrefix(dir+"/", repo+"/") {
 		return fault.New(fault.Usage, "the blob directory %s is inside the repository", dir).
 			Keeping("nothing was applied").Remedy("specify the blob directory of the standby")
@@ -64,54 +87,56 @@ func (s *follower) useBlobs(ctx context.Context) error {
 	if before != nil && before.Directory == dir {
 		return nil
 	}
-	s.state.Blobs = &node.Blobs{Directory: dir}
-	err = s.askBlobs(ctx, blobAnswer, nil, func() error {
+	st.Blobs = &node.Blobs{Directory: dir}
+	err = c.disk.ask(ctx, dir, blobAnswer, nil, func() error {
 		_, err := filestorage.FindBlobLayout(dir)
 		return err
 	})
-	if errors.Is(err, fault.Unreachable) { // findBlobDirectory returns it
+	if errors.Is(err, fault.Unreachable) { // findDirectory returns it
 		return nil
 	}
 	return err
 }
 
-// bringBlobs copies the blobs that increments list from the repository into the blob directory. They are durable there
+// bring copies the blobs that increments list from the repository into the blob directory. They are durable there
 // before the records that name them are in Data.fs, so a run that dies leaves blobs that nobody names yet. all: the
 // increments list all blobs that Data.fs will name, and not only new ones.
-func (s *follower) bringBlobs(ctx context.Context, all bool, incs ...repository.Increment) error {
-	s.brought = nil
+//
+// It returns the record of the blob directory for the state that claims the increments; nil without a directory.
+func (c *blobCopier) bring(ctx context.Context, state *stateFile, all bool, incs ...repository.Increment) (
+	*node.Blobs, error) {
 	count, size := int64(0), int64(0)
 	for _, inc := range incs {
 		n, bytes := inc.BlobCount()
 		count, size = count+n, size+bytes
 	}
-	if s.state.Blobs == nil {
-		if size > 0 && !s.blobs.None {
-			s.leaveOutBlobs(ctx)
+	if state.current.Blobs == nil {
+		if size > 0 && !c.options.None {
+			c.leaveOutBlobs(ctx)
 		}
-		return nil
+		return nil, nil
 	}
 	t := &tally{}
 	if count > 0 {
-		bring := s.copyBlobs
-		if s.promoting {
-			bring = s.tryBlobs
+		bring := c.copyBlobs
+		if c.promoting {
+			bring = c.tryBlobs
 		}
-		if err := bring(ctx, incs, t); err != nil {
-			return err
+		if err := bring(ctx, state, incs, t); err != nil {
+			return nil, err
 		}
 	}
 	if t.partial {
-		s.lacking += count - t.brought.Load() - t.absent.Load()
+		c.lacking += count - t.brought.Load() - t.absent.Load()
 	}
-	b := *s.state.Blobs
+	b := *state.current.Blobs
 	if all {
-		b.Whole, b.Lacking = true, 0
+		b.Whole = true
+		b.Lacking = 0
 	}
 	b.Whole = b.Whole && !t.partial
 	b.Lacking = max(0, b.Lacking+t.lacking.Load())
-	s.brought = &b
-	return nil
+	return &b, nil
 }
 
 // tally counts blobs while they are brought, perhaps by a goroutine that was left behind.
@@ -150,32 +175,32 @@ func (t *tally) stored(list iter.Seq2[blob.Blob, error], first filestorage.TID) 
 }
 
 // copyBlobs copies all blobs that it can, and returns the first error.
-func (s *follower) copyBlobs(ctx context.Context, incs []repository.Increment, t *tally) error {
-	if err := s.findBlobDirectory(ctx); err != nil {
+func (c *blobCopier) copyBlobs(ctx context.Context, state *stateFile, incs []repository.Increment, t *tally) error {
+	if err := c.findDirectory(ctx, state); err != nil {
 		return err
 	}
-	dir := s.state.Blobs.Directory
-	s.logger.Debug("copying blobs", "data", s.data, "directory", dir)
+	dir := state.current.Blobs.Directory
+	c.logger.Debug("copying blobs", "data", c.data, "directory", dir)
 	moved := make(chan struct{}, 1)
 	move := func(int64) {
-		s.o.Moved()
+		c.observer.Moved()
 		select {
 		case moved <- struct{}{}:
 		default:
 		}
 	}
-	return s.askBlobs(ctx, blobFlush, moved, func() error {
+	return c.disk.ask(ctx, dir, blobFlush, moved, func() error {
 		tree, err := blob.OpenDirectory(dir)
 		if err != nil {
 			return fault.Unwritable(dir, err, "start watch again unless it is running")
 		}
 		defer tree.Close()
-		from, closer, err := s.blobSource()
+		from, closer, err := c.blobSource()
 		if err != nil {
 			return err
 		}
 		defer closer.Close()
-		list := ofSource(repository.AllBlobs(ctx, s.src, incs))
+		list := ofSource(repository.AllBlobs(ctx, c.src, incs))
 		first := slices.MinFunc(incs, func(a, b repository.Increment) int { return cmp.Compare(a.Start, b.Start) })
 		if first.Entry != nil { // the blobs of a journal are all stored, and those of its transactions
 			list = t.stored(list, first.Entry.Data.Begins())
@@ -190,7 +215,7 @@ func (s *follower) copyBlobs(ctx context.Context, incs []repository.Increment, t
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if berr = s.blobFault(dir, b, berr); err == nil {
+			if berr = c.blobFault(dir, b, berr); err == nil {
 				err = berr
 			}
 			if _, unusable := errors.AsType[*unusableError](berr); !unusable {
@@ -203,43 +228,43 @@ func (s *follower) copyBlobs(ctx context.Context, incs []repository.Increment, t
 
 // tryBlobs is copyBlobs of a promotion, which goes on without the blobs that the repository lacks, or that cannot be
 // brought in half of its time: the transactions are worth more, and recover brings blobs later.
-func (s *follower) tryBlobs(ctx context.Context, incs []repository.Increment, t *tally) error {
-	err := s.blobsFail
+func (c *blobCopier) tryBlobs(ctx context.Context, state *stateFile, incs []repository.Increment, t *tally) error {
+	err := c.failure
 	if err == nil {
 		limited, cancel := ctx, func() {}
 		if deadline, ok := ctx.Deadline(); ok {
 			limited, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 		}
-		err = s.copyBlobs(limited, incs, t)
+		err = c.copyBlobs(limited, state, incs, t)
 		_, isOfSource := errors.AsType[*unusableError](err)
 		if isOfSource { // one failed read does not show that a blob is lost
 			*t = tally{}
-			err = s.copyBlobs(limited, incs, t)
+			err = c.copyBlobs(limited, state, incs, t)
 		}
 		cancel()
 		if err == nil || ctx.Err() != nil || isOfSource && errors.Is(err, fs.ErrPermission) {
 			return err
 		}
 		if _, unusable := errors.AsType[*unusableError](err); !unusable {
-			s.blobsFail = err // every further attempt would take as long
+			c.failure = err // every further attempt would take as long
 		}
-		s.logger.Warn("the promotion continues without blobs", "data", s.data, "directory",
-			s.state.Blobs.Directory, "err", err)
+		c.logger.Warn("the promotion continues without blobs", "data", c.data, "directory",
+			state.current.Blobs.Directory, "err", err)
 	}
 	t.partial = true
 	return nil
 }
 
 // blobFault returns the error of a blob as the fault of the repository or of the blob directory.
-func (s *follower) blobFault(dir string, b blob.Blob, err error) error {
+func (c *blobCopier) blobFault(dir string, b blob.Blob, err error) error {
 	var reading *blob.ReadError
 	switch {
 	case b.State == blob.Missing:
-		return unusable(fault.New(fault.Gap, "%s is missing the %s, which is in its blob list", s.src, b.ID).
-			Remedy("%s\notherwise restore %s from the master's blob directory", fault.FromCopy(s.src.String()),
+		return unusable(fault.New(fault.Gap, "%s is missing the %s, which is in its blob list", c.src, b.ID).
+			Remedy("%s\notherwise restore %s from the master's blob directory", fault.FromCopy(c.src.String()),
 				blob.Store.Path(b.OID, b.TID)))
 	case errors.Is(err, fault.Corrupt), errors.Is(err, fault.Gap):
-		return unusable(fault.New(nil, "cannot copy a blob from %s", s.src).Because(err))
+		return unusable(fault.New(nil, "cannot copy a blob from %s", c.src).Because(err))
 	case errors.As(err, &reading):
 		return &unusableError{node.Unreadable(reading.Err)}
 	}
@@ -247,11 +272,11 @@ func (s *follower) blobFault(dir string, b blob.Blob, err error) error {
 }
 
 // blobSource returns the store of the repository. A local one gives files, which can be linked.
-func (s *follower) blobSource() (blob.Source, io.Closer, error) {
-	if s.blobs.Store == "" {
-		return blob.In(s.src), io.NopCloser(nil), nil
+func (c *blobCopier) blobSource() (blob.Source, io.Closer, error) {
+	if c.options.Store == "" {
+		return blob.In(c.src), io.NopCloser(nil), nil
 	}
-	store, err := blob.Open(s.blobs.Store, blob.Store)
+	store, err := blob.Open(c.options.Store, blob.Store)
 	if err != nil {
 		return nil, nil, &unusableError{node.Unreadable(err)}
 	}
@@ -270,35 +295,4 @@ func ofSource(list iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
 			}
 		}
 	}
-}
-
-// completeBlobs brings the blobs of all that is applied, when the blob directory is new.
-func (s *follower) completeBlobs(ctx context.Context) error {
-	if s.state.Blobs == nil || s.state.Applied.Position == 0 {
-		return nil
-	}
-	if err := s.findBlobDirectory(ctx); err != nil || s.state.Blobs.Whole {
-		return err
-	}
-	last, ok, err := s.log.NewestIncrement(ctx, s.state.Applied.Entry)
-	if err != nil || !ok {
-		return unreadable(ctx, err)
-	}
-	chain, missing, err := repository.ChainTo(ctx, s.log, incrementOf(last))
-	if err != nil {
-		return unreadable(ctx, err)
-	}
-	if missing != "" {
-		return unusable(fault.New(fault.Gap, "cannot determine the blobs of the transactions already applied: %s",
-			missing).
-			Remedy("make a full backup on the master and ship it: zodbrepl backup --full"))
-	}
-	s.logger.Info("copying blobs for transactions already applied", "data", s.data, "directory",
-		s.state.Blobs.Directory)
-	if err := s.bringBlobs(ctx, true, chain...); err != nil {
-		return err
-	}
-	st := s.state
-	st.Blobs = s.brought
-	return s.setState(st)
 }

@@ -27,19 +27,22 @@ const (
 	blobFlush  = 5 * time.Minute
 )
 
-// askBlobs runs do, which uses the blob directory, and returns an error when nothing has moved there for the limit:
+// blobDisk bounds the calls to a blob directory. All its users share one, so that no call begins while another hangs.
+type blobDisk struct{ wary timeout.Wary }
+
+// ask runs do, which uses the blob directory dir, and returns an error when nothing has moved there for the limit:
 // the directory hangs.
-func (s *follower) askBlobs(ctx context.Context, limit time.Duration, moved <-chan struct{}, do func() error) error {
-	dir := timeout.Path(s.state.Blobs.Directory)
-	return s.blobDisk.Do(ctx, timeout.Limit{Where: dir, After: limit, Moved: moved}, do)
+func (d *blobDisk) ask(ctx context.Context, dir string, limit time.Duration, moved <-chan struct{},
+	do func() error) error {
+	return d.wary.Do(ctx, timeout.Limit{Where: timeout.Path(dir), After: limit, Moved: moved}, do)
 }
 
-// findBlobDirectory refuses a blob directory that is not the one that was filled before. It makes and marks a new one
+// findDirectory refuses a blob directory that is not the one that was filled before. It makes and marks a new one
 // before the first blob is brought.
-func (s *follower) findBlobDirectory(ctx context.Context) error {
-	b := *s.state.Blobs
-	id, share := "", !s.blobsShared
-	err := s.askBlobs(ctx, blobAnswer, nil, func() (err error) {
+func (c *blobCopier) findDirectory(ctx context.Context, state *stateFile) error {
+	b := *state.current.Blobs
+	id, share := "", !c.shared
+	err := c.disk.ask(ctx, b.Directory, blobAnswer, nil, func() (err error) {
 		if err = durable.MustBeMounted(b.Directory); err == nil { // a copy from before the mount has the id, too
 			id, err = readBlobID(b.Directory)
 		}
@@ -48,7 +51,7 @@ func (s *follower) findBlobDirectory(ctx context.Context) error {
 		}
 		return err
 	})
-	s.blobsShared = err == nil
+	c.shared = err == nil
 	switch {
 	case err != nil:
 		return node.NoBlobDirectory(b.Directory, err)
@@ -57,16 +60,17 @@ func (s *follower) findBlobDirectory(ctx context.Context) error {
 	case b.ID != "":
 		return node.NoBlobDirectory(b.Directory, nil)
 	}
-	err = s.askBlobs(ctx, blobFlush, nil, func() (err error) {
+	err = c.disk.ask(ctx, b.Directory, blobFlush, nil, func() (err error) {
 		b.ID, err = markBlobDirectory(b.Directory, id)
 		return err
 	})
 	if err != nil {
-		return s.blobFault(b.Directory, blob.Blob{}, err)
+		return c.blobFault(b.Directory, blob.Blob{}, err)
 	}
-	st := s.state
-	st.Blobs, st.Role = &b, node.Standby
-	return s.setState(st)
+	st := state.current
+	st.Blobs = &b
+	st.Role = node.Standby
+	return state.write(st)
 }
 
 // CheckBlobDirectory returns an error unless the blob directory of a standby is the one that watch has filled.

@@ -17,48 +17,65 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/diff"
+	"zodbrepl/restore/node"
 )
 
 // packedExt and a Unix time are the extension of a list of blobs that a pack may have removed at that time.
 const packedExt = ".zodbrepl-packed-"
 
-// retireBlobs lists the blobs that only the Data.fs names that a full is about to replace. They stay for the grace
+// retiredBlobs lists the blobs that a pack of the master has removed, and removes them after the grace period. Its
+// methods get the open Data.fs and its state, and change neither.
+type retiredBlobs struct {
+	data     string // path of Data.fs
+	src      backend.Place
+	grace    time.Duration
+	disk     *blobDisk
+	observer Observer
+	logger   *slog.Logger
+	now      func() time.Time
+
+	checked time.Time // when removeRetired last read the lists
+}
+
+// add lists the blobs that only the Data.fs names that a full is about to replace. They stay for the grace
 // period: who still reads the old file needs them, and a pack may have been a mistake.
 //
 // What Data.fs names when the period ends is not removed, so a list whose full was never swapped in does no harm.
-func (s *follower) retireBlobs(ctx context.Context, full repository.Increment) error {
-	if s.state.Blobs == nil || s.state.Applied.Position == 0 {
+func (r *retiredBlobs) add(ctx context.Context, file *filestorage.File, st node.State,
+	full repository.Increment) error {
+	if st.Blobs == nil || st.Applied.Position == 0 {
 		return nil
 	}
-	old, err := incremental.FindBlobs(ctx, s.file, filestorage.MagicSize, s.state.Applied.Position, s.present(ctx))
+	present := r.present(ctx, st.Blobs.Directory)
+	old, err := incremental.FindBlobs(ctx, file, filestorage.MagicSize, st.Applied.Position, present)
 	if err != nil {
 		return err
 	}
-	s.retired = time.Time{}
-	return Retire(s.data, s.now(), blob.Without(old, repository.Blobs(ctx, s.src, full)))
+	r.checked = time.Time{}
+	return Retire(r.data, r.now(), blob.Without(old, repository.Blobs(ctx, r.src, full)))
 }
 
-// present returns the evidence of the blob directory for retireBlobs. A directory that hangs or is not mounted does
+// present returns the evidence of the blob directory for add. A directory that hangs or is not mounted does
 // not hold up the full backup: its blobs are not listed then, and so stay.
-func (s *follower) present(ctx context.Context) blob.Evidence {
-	dir := s.state.Blobs.Directory
+func (r *retiredBlobs) present(ctx context.Context, dir string) blob.Evidence {
 	in, failed := blob.InDirectory(dir), false
 	return func(id blob.ID) (bool, error) {
 		if failed {
 			return false, nil
 		}
 		has := false
-		err := s.askBlobs(ctx, blobAnswer, nil, func() (err error) {
+		err := r.disk.ask(ctx, dir, blobAnswer, nil, func() (err error) {
 			has, err = in(id)
 			return err
 		})
 		if failed = err != nil; failed && ctx.Err() == nil {
-			s.logger.Warn("cannot determine the blobs that the master's pack has removed: they stay", "data", s.data,
+			r.logger.Warn("cannot determine the blobs that the master's pack has removed: they stay", "data", r.data,
 				"directory", dir, "err", err)
 		}
 		return !failed && has, ctx.Err()
@@ -106,12 +123,12 @@ func freeListName(data string, at time.Time) (string, error) {
 
 // removeRetired removes the blobs whose grace period has ended, except those that Data.fs names. Their list goes last,
 // so that the next run continues where one has died. It looks once an hour.
-func (s *follower) removeRetired(ctx context.Context) error {
-	if s.state.Blobs == nil || s.state.Applied.Position == 0 || s.now().Sub(s.retired).Abs() < time.Hour {
+func (r *retiredBlobs) removeRetired(ctx context.Context, file *filestorage.File, st node.State) error {
+	if st.Blobs == nil || st.Applied.Position == 0 || r.now().Sub(r.checked).Abs() < time.Hour {
 		return nil
 	}
-	s.retired = s.now()
-	dir, err := durable.OpenDir(filepath.Dir(s.data))
+	r.checked = r.now()
+	dir, err := durable.OpenDir(filepath.Dir(r.data))
 	if err != nil {
 		return err
 	}
@@ -121,24 +138,24 @@ func (s *follower) removeRetired(ctx context.Context) error {
 		return err
 	}
 	for _, name := range names {
-		at, ok := strings.CutPrefix(name, filepath.Base(s.data)+packedExt)
+		at, ok := strings.CutPrefix(name, filepath.Base(r.data)+packedExt)
 		if ok && strings.HasSuffix(at, ".tmp") { // of a watch that died: no other list gets its name
-			if err := durable.Remove(filepath.Join(filepath.Dir(s.data), name)); err != nil {
+			if err := durable.Remove(filepath.Join(filepath.Dir(r.data), name)); err != nil {
 				return err
 			}
 			continue
 		}
 		since, err := strconv.ParseInt(at, 10, 64)
-		if !ok || err != nil || s.now().Before(time.Unix(since, 0).Add(s.blobs.Grace)) {
+		if !ok || err != nil || r.now().Before(time.Unix(since, 0).Add(r.grace)) {
 			continue
 		}
-		findings := finding.Open(ctx, "", s.src)
+		findings := finding.Open(ctx, "", r.src)
 		if _, isDamaged := findings.Get(finding.DamagedRepository); isDamaged || findings.Err() != nil {
-			s.logger.Info("keeping the blobs that the master's pack has removed, since the repository may be damaged",
-				"data", s.data, "repository", s.src)
+			r.logger.Info("keeping the blobs that the master's pack has removed, since the repository may be damaged",
+				"data", r.data, "repository", r.src)
 			return findings.Err() // an older recovery point may need one, and have no other copy
 		}
-		if err := s.removeListed(ctx, filepath.Join(filepath.Dir(s.data), name)); err != nil {
+		if err := r.removeListed(ctx, file, st, filepath.Join(filepath.Dir(r.data), name)); err != nil {
 			return err
 		}
 	}
@@ -147,36 +164,36 @@ func (s *follower) removeRetired(ctx context.Context) error {
 
 // removeListed releases the blobs of a list that Data.fs does not name. A Data.fs that rejoin has saved may name them:
 // they get a second name beside it first. Where that cannot be, they stay, and are listed anew.
-func (s *follower) removeListed(ctx context.Context, path string) error {
-	named, err := incremental.FindBlobs(ctx, s.file, filestorage.MagicSize, s.state.Applied.Position,
+func (r *retiredBlobs) removeListed(ctx context.Context, own *filestorage.File, st node.State, path string) error {
+	named, err := incremental.FindBlobs(ctx, own, filestorage.MagicSize, st.Applied.Position,
 		repository.InList(readList(path)))
 	if err != nil {
 		return err
 	}
 	gone := blob.Without(readList(path), named)
 	var stay []iter.Seq2[blob.Blob, error]
-	saved, err := diff.Saved(s.data)
+	saved, err := diff.Saved(r.data)
 	if err != nil {
 		return err
 	}
 	for _, file := range saved {
-		theirs, err := s.namedBySaved(ctx, file, gone)
+		theirs, err := r.namedBySaved(ctx, file, gone)
 		if err != nil {
 			return err
 		}
-		if !onOneDisk(filepath.Dir(file), s.state.Blobs.Directory) {
+		if !onOneDisk(filepath.Dir(file), st.Blobs.Directory) {
 			stay = append(stay, theirs)
-		} else if _, err := KeepBlobs(ctx, s.state.Blobs.Directory, file, theirs); err != nil {
+		} else if _, err := KeepBlobs(ctx, st.Blobs.Directory, file, theirs); err != nil {
 			return err
 		}
 	}
 	staying := blob.Merge(stay...)
-	needed, isDone, err := s.release(ctx, blob.Without(gone, staying))
+	needed, isDone, err := r.release(ctx, st, blob.Without(gone, staying))
 	if !isDone {
 		return err
 	}
 	if len(stay)+len(needed) > 0 {
-		if err := Retire(s.data, s.now(), blob.Merge(staying, blob.Each(needed))); err != nil {
+		if err := Retire(r.data, r.now(), blob.Merge(staying, blob.Each(needed))); err != nil {
 			return err
 		}
 	}
@@ -204,7 +221,7 @@ func readList(path string) iter.Seq2[blob.Blob, error] {
 }
 
 // namedBySaved returns those of a list that a saved Data.fs names: all of them when it cannot be read.
-func (s *follower) namedBySaved(ctx context.Context, file string, list iter.Seq2[blob.Blob, error]) (
+func (r *retiredBlobs) namedBySaved(ctx context.Context, file string, list iter.Seq2[blob.Blob, error]) (
 	iter.Seq2[blob.Blob, error], error) {
 	f, _, closer, err := diff.OpenData(file)
 	level := slog.LevelWarn // rejoin has reported a torn end
@@ -222,8 +239,8 @@ func (s *follower) namedBySaved(ctx context.Context, file string, list iter.Seq2
 	case ctx.Err() != nil:
 		return nil, ctx.Err()
 	case err != nil:
-		s.logger.Log(ctx, level, "a saved Data.fs cannot be read: keeping every blob that it may refer to",
-			"data", s.data, "saved", file, "err", err)
+		r.logger.Log(ctx, level, "a saved Data.fs cannot be read: keeping every blob that it may refer to",
+			"data", r.data, "saved", file, "err", err)
 		return list, nil
 	}
 	return blob.Without(list, blob.Without(list, named)), nil // what both have

@@ -14,9 +14,11 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/restore/node"
 )
 
 const (
@@ -28,16 +30,16 @@ const (
 // unnoticed. So a blob goes only if the repository has it intact, or no longer lists it; the others are returned.
 // Unless isDone, the turn has ended first, and a call with the same list continues, as it does after a
 // crash at "blob released".
-func (s *follower) release(ctx context.Context, list iter.Seq2[blob.Blob, error]) (
+func (r *retiredBlobs) release(ctx context.Context, st node.State, list iter.Seq2[blob.Blob, error]) (
 	needed []blob.Blob, isDone bool, err error) {
-	tree, err := blob.OpenDirectory(s.state.Blobs.Directory)
+	tree, err := blob.OpenDirectory(st.Blobs.Directory)
 	if err != nil {
 		return nil, false, err
 	}
 	defer tree.Close()
-	began, isDone, seen := s.now(), true, 0
+	began, isDone, seen := r.now(), true, 0
 	var unmatched []blob.Blob
-	compare := func(ctx context.Context, b blob.Blob) error { return s.compareBlob(ctx, tree, b.ID) }
+	compare := func(ctx context.Context, b blob.Blob) error { return r.compareBlob(ctx, tree, b.ID) }
 	for b, differs := range blob.Parallel(ctx, remaining(tree, list, &err), releaseJobs, compare) {
 		if seen++; differs != nil {
 			unmatched = append(unmatched, b)
@@ -45,38 +47,38 @@ func (s *follower) release(ctx context.Context, list iter.Seq2[blob.Blob, error]
 			return nil, false, err
 		}
 		crashpoint.At(ctx, "blob released")
-		if isDone = s.now().Sub(began) < releaseTurn && ctx.Err() == nil; !isDone {
+		if isDone = r.now().Sub(began) < releaseTurn && ctx.Err() == nil; !isDone {
 			break
 		}
 	}
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return nil, false, err
 	}
-	needed, why := s.neededOf(ctx, unmatched)
+	needed, why := r.neededOf(ctx, st.Applied.Entry.Name, unmatched)
 	if ctx.Err() != nil {
 		return nil, false, ctx.Err()
 	} else if why != nil {
-		s.reportNeeded(ctx, len(needed), why)
+		r.reportNeeded(ctx, st.Blobs.Directory, len(needed), why)
 	}
 	for b := range blob.Without(blob.Each(unmatched), blob.Each(needed)) {
 		if err := tree.Remove(b.ID); err != nil {
 			return nil, false, err
 		}
 	}
-	s.logger.Info("removed the blobs that the master's pack has removed", "data", s.data, "blobs", seen-len(needed))
+	r.logger.Info("removed the blobs that the master's pack has removed", "data", r.data, "blobs", seen-len(needed))
 	return needed, isDone, nil
 }
 
 // reportNeeded warns of the blobs that stay, and records wrong bytes for check. A missing file is left to the audit:
 // a prune may just have removed it.
-func (s *follower) reportNeeded(ctx context.Context, blobs int, why error) {
-	next := fault.Stepf("%s\nif no other copy has the blob, on the standby: %s", fault.Run("verify", "-r", s.src),
-		fault.Run("repair", "-r", s.src, "--from", s.state.Blobs.Directory))
-	s.logger.Warn("keeping blobs that the master's pack has removed: the repository may have no good copy",
-		"data", s.data, "blobs", blobs, "err", why, "next", next)
+func (r *retiredBlobs) reportNeeded(ctx context.Context, dir string, blobs int, why error) {
+	next := fault.Stepf("%s\nif no other copy has the blob, on the standby: %s", fault.Run("verify", "-r", r.src),
+		fault.Run("repair", "-r", r.src, "--from", dir))
+	r.logger.Warn("keeping blobs that the master's pack has removed: the repository may have no good copy",
+		"data", r.data, "blobs", blobs, "err", why, "next", next)
 	if errors.Is(why, fault.Corrupt) {
-		finding.Open(ctx, "", s.src).Keep(ctx, s.logger, finding.New(finding.DamagedRepository, finding.Thorough,
-			s.src.String(), fault.New(nil, "").Because(why).Remedy("%s", next)))
+		finding.Open(ctx, "", r.src).Keep(ctx, r.logger, finding.New(finding.DamagedRepository, finding.Thorough,
+			r.src.String(), fault.New(nil, "").Because(why).Remedy("%s", next)))
 	}
 }
 
@@ -95,7 +97,7 @@ func remaining(tree *blob.Tree, list iter.Seq2[blob.Blob, error], failure *error
 }
 
 // compareBlob returns nil if the repository has the same content. That spares reading its log and all blob lists.
-func (s *follower) compareBlob(ctx context.Context, own *blob.Tree, id blob.ID) error {
+func (r *retiredBlobs) compareBlob(ctx context.Context, own *blob.Tree, id blob.ID) error {
 	in, err := own.OpenBlob(ctx, id)
 	if err != nil {
 		return err
@@ -104,23 +106,25 @@ func (s *follower) compareBlob(ctx context.Context, own *blob.Tree, id blob.ID) 
 	b, hash := blob.Blob{ID: id}, sha256.New()
 	for err == nil {
 		n, failure := io.CopyN(hash, in, 1<<20)
-		b.Size, err = b.Size+n, cmp.Or(ctx.Err(), failure)
-		s.o.Moved()
+		b.Size += n
+		err = cmp.Or(ctx.Err(), failure)
+		r.observer.Moved()
 	}
 	if !errors.Is(err, io.EOF) {
 		return err
 	}
 	hash.Sum(b.SHA256[:0])
-	return blob.Check(ctx, blob.In(s.src), b)
+	return blob.Check(ctx, blob.In(r.src), b)
 }
 
 // neededOf returns those of some sorted blobs that the repository lists and does not give, with the first reason. If
 // its log or a list cannot be read, that is all of them.
-func (s *follower) neededOf(ctx context.Context, blobs []blob.Blob) (needed []blob.Blob, why error) {
+func (r *retiredBlobs) neededOf(ctx context.Context, applied history.Name, blobs []blob.Blob) (
+	needed []blob.Blob, why error) {
 	if len(blobs) == 0 {
 		return nil, nil
 	}
-	repo, err := repository.Open(ctx, s.src)
+	repo, err := repository.Open(ctx, r.src)
 	if err != nil {
 		return blobs, err
 	}
@@ -129,18 +133,18 @@ func (s *follower) neededOf(ctx context.Context, blobs []blob.Blob) (needed []bl
 		return blobs, err
 	} else if len(past.Problems) > 0 {
 		return blobs, past.Problems[0]
-	} else if past.Head.Compare(s.state.Applied.Entry.Name) < 0 { // as that of an empty mount point
-		return blobs, fault.New(fault.Gap, "the log of %s ends before the last applied entry", s.src)
+	} else if past.Head.Compare(applied) < 0 { // as that of an empty mount point
+		return blobs, fault.New(fault.Gap, "the log of %s ends before the last applied entry", r.src)
 	}
 	byID := func(a, b blob.Blob) int { return a.Compare(b.ID) }
-	for b, err := range blob.InStore(repository.AllBlobs(ctx, s.src, past.Increments)) {
+	for b, err := range blob.InStore(repository.AllBlobs(ctx, r.src, past.Increments)) {
 		if err != nil {
 			return blobs, err
 		}
 		if _, isAsked := slices.BinarySearchFunc(blobs, b, byID); !isAsked {
 			continue
 		}
-		if err := blob.Check(ctx, blob.In(s.src), b); err != nil {
+		if err := blob.Check(ctx, blob.In(r.src), b); err != nil {
 			needed, why = append(needed, b), cmp.Or(why, err)
 		}
 	}

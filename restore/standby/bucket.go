@@ -22,14 +22,9 @@ const (
 	bucketReportEvery = 5 * time.Second
 )
 
-// sourceIs reports whether there is a source with a trait.
-func (s *follower) sourceIs(trait backend.Abilities) bool {
-	return s.src != nil && backend.AbilitiesOf(s.src).Has(trait)
-}
-
 // pace returns the one of two intervals that suits the source.
-func (s *follower) pace(usual, bucket time.Duration) time.Duration {
-	if s.sourceIs(backend.StoresObjects) {
+func (s *source) pace(usual, bucket time.Duration) time.Duration {
+	if s.has(backend.StoresObjects) {
 		return bucket
 	}
 	return usual
@@ -40,9 +35,9 @@ func (s *follower) pace(usual, bucket time.Duration) time.Duration {
 func (w *watcher) pauseInSegments(ctx context.Context) error {
 	s := w.follower
 	for end := time.Now().Add(w.Interval); ; {
-		every := s.pace(journalEvery, w.Interval)
-		if time.Since(s.framed) < s.pace(betweenJournals, bucketBusyFor) {
-			every = s.pace(w.LiveInterval, max(w.LiveInterval, journalEvery))
+		every := s.source.pace(journalEvery, w.Interval)
+		if time.Since(s.journals.framed) < s.source.pace(betweenJournals, bucketBusyFor) {
+			every = s.source.pace(w.LiveInterval, max(w.LiveInterval, journalEvery))
 		}
 		if w.quiet.next == (history.Name{}) || time.Until(end) <= every {
 			return cmp.Or(clock.Sleep(ctx, time.Until(end)), ctx.Err())
@@ -50,15 +45,15 @@ func (w *watcher) pauseInSegments(ctx context.Context) error {
 		if err := clock.Sleep(ctx, every); err != nil {
 			return err
 		}
-		if _, err := s.log.Read(ctx, w.quiet.next); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := s.source.log.Read(ctx, w.quiet.next); !errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		if _, err := s.applyJournal(ctx); err != nil {
-			s.framed = time.Time{} // the poll finds out what is wrong, and retries at its own pace
+			s.journals.framed = time.Time{} // the poll finds out what is wrong, and retries at its own pace
 			return nil
 		}
-		if w.Now().Sub(w.told).Abs() >= s.pace(time.Second, bucketReportEvery) {
-			w.report(ctx, s.state)
+		if w.Now().Sub(w.told).Abs() >= s.source.pace(time.Second, bucketReportEvery) {
+			w.report(ctx, s.state.current)
 		}
 	}
 }

@@ -29,14 +29,14 @@ func Sound(ctx context.Context, data string, st node.State, file *filestorage.Fi
 	return Compare(ctx, data, st, file, src)
 }
 
-// comparison compares the Data.fs of a standby with its state. Its fields are those of a follower.
+// comparison compares the Data.fs of a standby with its state.
 type comparison struct {
 	data     string
 	state    node.State
 	file     *filestorage.File
 	src      backend.Source
-	ownTail  bool
-	patience time.Duration
+	ownTail  bool          // see dataFile.ownTail
+	patience time.Duration // see follower.patience
 }
 
 // sound returns what is applied: what the state claims, or the full that it was about to swap in. It refuses a Data.fs

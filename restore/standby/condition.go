@@ -17,7 +17,7 @@ import (
 // is another than before.
 func (w *watcher) record(ctx context.Context, err error) error {
 	s := w.follower
-	w.Observer.Polled(s.state, err)
+	w.Observer.Polled(s.state.current, err)
 	s.wasCurrent = s.wasCurrent || err == nil
 	c := node.ConditionOf(err)
 	if step := fault.NextStep(err); w.CompleteCommand != nil && c.Next == step.String() {
@@ -31,25 +31,27 @@ func (w *watcher) record(ctx context.Context, err error) error {
 			}
 			w.Log.Log(ctx, level, "not following", "data", w.Data, "condition", c.Name, "err", err, "next", c.Next)
 		} else {
-			w.Log.Info("current", "data", w.Data, "position", s.state.Applied.Position, "tid", s.state.Applied.LastTID)
+			at := s.state.current.Applied
+			w.Log.Info("current", "data", w.Data, "position", at.Position, "tid", at.LastTID)
 		}
 	}
-	st := s.state
-	if c.Since = st.Condition.Since; c.Name != st.Condition.Name {
+	st := s.state.current
+	c.Since = st.Condition.Since
+	if c.Name != st.Condition.Name {
 		c.Since = w.Now().UTC()
 	}
 	st.Condition = c
 	st.Source = w.Source.String()
-	changed := st.Condition != s.state.Condition || st.Source != s.state.Source || s.renewed
+	changed := st.Condition != s.state.current.Condition || st.Source != s.state.current.Source || s.state.renewed
 	// A Data.fs that is there and was not adopted may be a master's.
-	if changed && (st.Lineage != "" || s.osf == nil) {
+	if changed && (st.Lineage != "" || s.local.osf == nil) {
 		st.Role = node.Standby
-		if err := s.setState(st); err != nil {
+		if err := s.state.write(st); err != nil {
 			w.report(ctx, st) // a full disk does not take the state, and the master must know
 			return err
 		}
 	}
-	s.state = st
+	s.state.current = st
 	w.report(ctx, st)
 	return nil
 }
@@ -68,21 +70,24 @@ func (w *watcher) isNew(c node.Condition, err error) bool {
 func (w *watcher) report(ctx context.Context, st node.State) {
 	s := w.follower
 	// A fault of this host may have ended the poll before it read the log.
-	if s.listed.IsZero() && s.lineage == "" && st.Condition.Name != node.ConditionNoSource {
-		s.lineage = repository.ReadLog(s.src).Sight(ctx, history.Line{}, history.Hint{}).Lineage
+	if s.source.listed.IsZero() && s.source.lineage == "" && st.Condition.Name != node.ConditionNoSource {
+		s.source.lineage = repository.ReadLog(s.src).Sight(ctx, history.Line{}, history.Hint{}).Lineage
 	}
-	if st.Lineage == "" || st.Lineage != s.lineage {
+	if st.Lineage == "" || st.Lineage != s.source.lineage {
 		return
 	}
 	acceptance, unfit := s.accepting(ctx)
 	a, now := node.StandbyStatusOf(st, acceptance), w.Now()
 	records := auditstate.OfStandby(w.Data)
-	a.Complete, a.Verified = records.Read(ctx, auditstate.Present).Since, records.Read(ctx, auditstate.Intact).Since
+	a.Complete = records.Read(ctx, auditstate.Present).Since
+	a.Verified = records.Read(ctx, auditstate.Intact).Since
 	if unfit != nil && a.Condition == node.ConditionCurrent {
 		a.Message = unfit.Error()
 	}
 	if w.twin {
-		a.Condition, a.Message, w.told = node.ConditionSameName, node.ErrSameName.Error(), time.Time{}
+		a.Condition = node.ConditionSameName
+		a.Message = node.ErrSameName.Error()
+		w.told = time.Time{}
 	}
 	if a == w.reported {
 		w.reportDamage(ctx)
@@ -113,8 +118,9 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 
 // reportFailedStart reports a fault of this node's files. On an idle site, nothing else tells the master.
 func (w *watcher) reportFailedStart(ctx context.Context, err error) {
-	st := w.follower.state
-	isClone := st.Identify(w.Data) != nil || st.Node != w.follower.state.Node // the status is that of the original
+	st := w.follower.state.current
+	// A clone would overwrite the status of its original.
+	isClone := st.Identify(w.Data) != nil || st.Node != w.follower.state.current.Node
 	if !isClone && (errors.Is(err, fault.Diverged) || fault.IsDamage(err)) {
 		st.Condition = node.ConditionOf(err)
 		w.report(ctx, st)

@@ -37,12 +37,30 @@
 //
 // # What is where
 //
-//	watch.go, promote.go     the two commands; drain.go is the loop of a promotion
+// The commands:
+//
+//	watch.go, promote.go     Watch and Promote; drain.go is the loop of a promotion
 //	condition.go             what a watch reports of itself: log, state file and standby status
 //	takeover.go              the end of a watch whose node has become the master
-//	look.go, apply.go        looking at the log, and applying its entries; quiet.go: when nothing is new
-//	succession.go            the steps that make a node the master
-//	replay.go, pack.go       an increment in Data.fs; what a pack may have removed
-//	reconcile.go, adopt.go   Data.fs and its state after a crash, or without a state
 //	exec.go, observer.go     starting ZEO; progress
+//
+// Both use a follower, which decides the order of the work. Start reading at follower.replay:
+//
+//	follower.go              its parts, and how it opens Data.fs
+//	catch_up.go              asking the judge, and doing the step of a verdict
+//	replay.go                applying entries; segment.go and step.go verify their bytes
+//	replace.go, pack.go      applying a full backup; what a pack may have removed
+//	journal.go               applying the commits of a live backup
+//	succession.go            the steps that make a node the master
+//
+// The parts of a follower have one job each, and do not refer to it:
+//
+//	state_file.go            stateFile: the state, in memory and on disk
+//	data_file.go, index.go   dataFile: Data.fs and its lock; dataIndex: its index and its readers
+//	source.go                source: reading the log
+//	publisher.go             publisher: creating the entries of a promotion
+//	journal_reader.go        journalReader: offsets and frames of journals
+//	blobs.go                 blobCopier: filling the blob directory
+//	blobs_packed.go          retiredBlobs: removing blobs after a pack
+//	reconcile.go, adopt.go   reconciliation: Data.fs after a crash; adoption: Data.fs without a state
 package standby

@@ -37,7 +37,8 @@ type promotion struct {
 	blind       error         // why the log is taken for one that cannot be read; nil: it is asked
 	seen        history.Sight // the last that was read
 
-	missing []node.Missing // why something may be missing
+	missing  []node.Missing // why something may be missing
+	problems fault.Tracker  // that were logged
 }
 
 // maxMissing bounds the increments and the tids that a promotion records.
@@ -68,15 +69,15 @@ func (p *promotion) run(ctx context.Context) error {
 			return err
 		}
 		if v.Step == history.CreateClosed { // before the state has the promotion
-			if why := p.s.cannotDecide(p.limited, !p.compared); why != nil {
-				return p.s.refuseDeciding(why)
+			if why := p.s.publisher.cannotDecide(p.limited, !p.compared); why != nil {
+				return p.s.publisher.refuseDeciding(why)
 			}
 		}
 		switch v.Step {
 		case history.Stop, history.CopyPromoted:
 			if p.mustStop(v, view) {
 				p.stopped = v.Rule
-				return Refusal(v, p.s.state)
+				return Refusal(v, p.s.state.current)
 			}
 			p.without(v.Error())
 		case history.RecordPromoted:
@@ -93,7 +94,7 @@ func (p *promotion) run(ctx context.Context) error {
 				if err := p.compareOthers(); err != nil {
 					return err
 				}
-				if err := p.s.leadsOn(p.limited, view.Log); err != nil && !p.s.noDrain {
+				if err := p.leadsOn(p.limited, view.Log); err != nil && !p.s.noDrain {
 					return err
 				}
 			}
@@ -120,7 +121,7 @@ func (p *promotion) limit(ctx context.Context, d time.Duration) {
 // refuse returns the refusals that a verdict does not have by itself.
 func (p *promotion) refuse(view history.View, v history.Verdict) error {
 	// A file of a later format may have arrived since refuseLaterFiles.
-	if err := cmp.Or(p.s.refuseLater(view.Log.Err), p.s.refuseKey(view.Log.Err)); err != nil {
+	if err := cmp.Or(p.s.refuseLater(view.Log.Err), p.s.publisher.refuseKey(view.Log.Err)); err != nil {
 		return err
 	}
 	if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
@@ -142,7 +143,7 @@ func (p *promotion) look() (_ history.View, err error) {
 	}
 	for again := p.s.src != nil && p.blind == nil; again; {
 		p.attempt = time.Now()
-		if sight = p.s.look(p.limited); sight.Err == nil {
+		if sight = p.s.source.look(p.limited, &p.s.state.current); sight.Err == nil {
 			p.seen = sight
 			break
 		}
@@ -166,14 +167,14 @@ func (p *promotion) record(ctx context.Context, v history.Verdict) (done bool, e
 		p.drainedOpen = true
 	}
 	err = p.s.recordPromoted(ctx, v, func() node.PromotionReport { return p.report(p.limited, v) })
-	return p.s.state.Promoting == nil, err
+	return p.s.state.current.Promoting == nil, err
 }
 
 // judge asks the judge.
 func (p *promotion) judge(view history.View) history.Verdict {
 	v := history.Judge(history.Promote, view)
 	switch {
-	case v.Rule == history.Superseded && p.s.state.Promoting != nil:
+	case v.Rule == history.Superseded && p.s.state.current.Promoting != nil:
 		if own := history.Judge(history.Rejoin, view); own.Rule == history.Assumed { // by this very promotion
 			return own
 		}
@@ -234,8 +235,8 @@ func (p *promotion) compareOthers() error {
 		}
 		s.logger.Info("cannot read the positions of the other standbys", "repository", s.src, "err", err)
 	}
-	own := s.state.Applied.LastTID
-	if zeros := s.state.Led(); len(zeros) > 0 {
+	own := s.state.current.Applied.LastTID
+	if zeros := s.state.current.Led(); len(zeros) > 0 {
 		if z := zeros[len(zeros)-1]; z.Kind == history.Promoted && z.Promotion.Boundary.LastTID > own {
 			why := fmt.Sprintf("%s was promoted with transactions up to %s, and no increment or journal here "+
 				"contains them", z.Host, node.TimeText(z.Promotion.Boundary.LastTID))
@@ -245,7 +246,7 @@ func (p *promotion) compareOthers() error {
 		}
 	}
 	for _, o := range statuses {
-		if o.Node == s.state.Node || o.Lineage != s.state.Lineage || o.LastTID <= own {
+		if o.Node == s.state.current.Node || o.Lineage != s.state.current.Lineage || o.LastTID <= own {
 			continue
 		}
 		more := fault.New(fault.Refused, "%s on %s has transactions up to %s, and this node up to %s", o.Data, o.Host,
@@ -259,6 +260,22 @@ func (p *promotion) compareOthers() error {
 		}
 		s.logger.Warn("another node has later transactions", "data", s.data, "standby", o.Host, "err", more,
 			"next", "see the last transaction in the result: the promotion may still get them from the repository")
+	}
+	return nil
+}
+
+// leadsOn reports an error if one of the promotions that are not applied yet left behind what this node has.
+func (p *promotion) leadsOn(ctx context.Context, sight history.Sight) error {
+	zeros, err := p.s.source.log.Zeros(ctx, sight.Line().At)
+	if err != nil {
+		return nil // the next step finds out
+	}
+	for _, z := range zeros {
+		if z.Kind == history.Promoted && z.Epoch > p.s.state.current.Applied.Entry.Epoch {
+			if err := p.s.local.hasNoMoreThan(z); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ const outagePause = time.Second
 
 // isDraining reports whether the promotion would still apply what the source has.
 func (p *promotion) isDraining() bool {
-	st := p.s.state
+	st := p.s.state.current
 	return !p.s.noDrain && st.Role != node.Promoted && (st.Promoting == nil || st.Promoting.Entry == nil)
 }
 
@@ -60,7 +60,7 @@ func (p *promotion) retries(ctx context.Context, err error) (bool, error) {
 	if kind == outage {
 		return p.waits(ctx, err), nil
 	}
-	if at := p.s.state.Applied.Boundary; p.reread == nil || *p.reread != at {
+	if at := p.s.state.current.Applied.Boundary; p.reread == nil || *p.reread != at {
 		p.reread = &at
 		return true, nil
 	}
@@ -75,7 +75,7 @@ func (p *promotion) waits(ctx context.Context, err error) bool {
 	if p.waited += time.Since(p.attempt) + outagePause; p.OutageLimit > 0 && p.waited >= p.OutageLimit {
 		return false
 	}
-	if p.s.problems.IsNewReason("source", "outage") {
+	if p.problems.IsNewReason("source", "outage") {
 		p.Log.Warn("the repository cannot be read; retrying", "repository", p.s.src, "err", err, "next",
 			"if the repository is lost, stop this command, and repeat it with --outage-limit 1s")
 	}
@@ -85,7 +85,7 @@ func (p *promotion) waits(ctx context.Context, err error) bool {
 
 func (p *promotion) refuseUnread(err error) error {
 	kept := "nothing was promoted, and no server was started"
-	if p.s.state.Promoting != nil {
+	if p.s.state.current.Promoting != nil {
 		kept += "; the epoch of the old master may be closed already"
 	}
 	return fault.New(fault.Refused, "%s may have transactions that this node has not applied", p.s.src).Because(err).

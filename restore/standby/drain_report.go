@@ -16,21 +16,21 @@ import (
 
 // report returns what the source tells of the promotion. Nothing more is applied.
 func (p *promotion) report(ctx context.Context, v history.Verdict) node.PromotionReport {
-	r := node.PromotionReport{Missing: p.missing, LackingBlobs: p.s.lacking}
+	r := node.PromotionReport{Missing: p.missing, LackingBlobs: p.s.blobs.lacking}
 	if v.Rule == history.Blind {
 		why := p.whyBlind(v)
 		r.Undelivered = why.Error()
 		p.s.logger.Warn(v.Text(), "data", p.s.data, "err", why, "next", v.NextStep())
 	}
-	if p.seen.Known && p.s.state.Role == node.Standby {
-		if err := cmp.Or(p.s.lostInJournal(p.limited), p.s.undrained); err != nil {
+	if p.seen.Known && p.s.state.current.Role == node.Standby {
+		if err := cmp.Or(p.s.journals.lostInJournal(p.limited, p.s.state.current.Applied), p.s.undrained); err != nil {
 			r.Missing = append(slices.Clip(r.Missing), node.Missing{Why: err.Error()})
 		}
-		st := p.s.state
+		st := p.s.state.current
 		if err := legacy.Unlogged(ctx, p.s.src, st.Epoch(), string(st.Applied.Stamp)); err != nil {
 			r.Missing = append(slices.Clip(r.Missing), node.Missing{Why: err.Error()})
 		}
-		p.lookBack(ctx, end(p.seen, p.s.state.Promoting.ID), &r)
+		p.lookBack(ctx, end(p.seen, p.s.state.current.Promoting.ID), &r)
 	}
 	return r
 }
@@ -63,18 +63,18 @@ func end(log history.Sight, id string) history.Ref {
 
 // lookBack records the master's last increment, and those that are not applied.
 func (p *promotion) lookBack(ctx context.Context, last history.Ref, record *node.PromotionReport) {
-	own := p.s.state.Applied.Entry
-	if r, err := p.s.log.Read(ctx, last.Name); err == nil {
+	own := p.s.state.current.Applied.Entry
+	if r, err := p.s.source.log.Read(ctx, last.Name); err == nil {
 		record.Replaced = r.Host
 	}
-	if r, ok, err := p.s.log.NewestIncrement(ctx, last); ok && err == nil && r.Epoch == last.Epoch {
+	if r, ok, err := p.s.source.log.NewestIncrement(ctx, last); ok && err == nil && r.Epoch == last.Epoch {
 		record.Newest = &node.Newest{Increment: r.Data.File, Boundary: incrementOf(r).Boundary(), Created: r.Created,
 			Age: p.Now().Sub(r.Created).Round(time.Second).Seconds()}
 	}
 	var missing []node.Missing
 	tids := maxMissing
 	for at := last.Name; at.Compare(own.Name) > 0 && len(missing) < maxMissing && ctx.Err() == nil; {
-		r, err := p.s.log.Read(ctx, at)
+		r, err := p.s.source.log.Read(ctx, at)
 		switch {
 		case err != nil:
 			missing = append(missing, node.Missing{Increment: at.Path(), Why: err.Error()})
@@ -103,7 +103,7 @@ func (p *promotion) lookBack(ctx context.Context, last history.Ref, record *node
 
 // tidsOf returns the tids of an increment that are not here, if it is intact, at most most.
 func (p *promotion) tidsOf(ctx context.Context, r history.Record, most int) (tids []filestorage.TID) {
-	at := p.s.state.Applied.LastTID
+	at := p.s.state.current.Applied.LastTID
 	if most <= 0 || r.Data.LastTID <= at {
 		return nil
 	}

@@ -13,7 +13,7 @@ func PollAndPause(ctx context.Context, o WatchOptions) (err error) {
 	o.Log, o.Now, o.Observer = slog.New(slog.DiscardHandler), time.Now, unobserved{}
 	w := &watcher{WatchOptions: o}
 	w.follower = w.newFollower()
-	defer func() { err = errors.Join(err, w.follower.close()) }()
+	defer func() { err = errors.Join(err, w.follower.local.close()) }()
 	if err := w.follower.open(ctx); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -32,13 +33,14 @@ func TestAFullThatCameAcrossAHoleIsFoundByTheNextListing(t *testing.T) {
 		return res
 	}
 	clock := time.Now()
-	f := newFollower(filepath.Join(dir, "standby"), repo, unobserved{})
-	f.now = func() time.Time { return clock }
-	f.state.Role = node.Standby
-	f.state.Applied.Boundary = backup(false).Boundary
-	f.state.Zeros, err = repository.ReadLog(repo).Zeros(t.Context(), f.state.Applied.Entry)
+	f := newFollower(followerOptions{data: filepath.Join(dir, "standby"), src: repo, observer: unobserved{},
+		logger: slog.New(slog.DiscardHandler), now: func() time.Time { return clock }})
+	st := &f.state.current
+	st.Role = node.Standby
+	st.Applied.Boundary = backup(false).Boundary
+	st.Zeros, err = repository.ReadLog(repo).Zeros(t.Context(), st.Applied.Entry)
 	require.NoError(t, err)
-	judge := func() history.Rule { return history.Judge(history.Watch, f.view(f.look(t.Context()))).Rule }
+	judge := func() history.Rule { return history.Judge(history.Watch, f.view(f.source.look(t.Context(), st))).Rule }
 	require.Equal(t, history.Current, judge())
 
 	lost := backup(false)

@@ -41,22 +41,6 @@ type Readers interface {
 	End()
 }
 
-// show shows Data.fs to the readers, unless they see it already.
-func (s *follower) show(ctx context.Context) {
-	if s.readers == nil || s.index == nil || s.index == s.shown {
-		return
-	}
-	blobs := ""
-	if s.state.Blobs != nil {
-		blobs = s.state.Blobs.Directory
-	}
-	if err := s.readers.Show(ctx, s.data, blobs, s.index, s.indexed); err != nil {
-		s.logger.Error("clients cannot read the standby", "data", s.data, "err", err)
-		return
-	}
-	s.shown = s.index
-}
-
 // unobserved is the Observer of a watch that nobody observes.
 type unobserved struct{}
 

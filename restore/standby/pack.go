@@ -16,7 +16,7 @@ import (
 // keeps refuses a full that would make the standby give up transactions, unless a pack explains that it lacks them.
 // The full is staged, index is its own.
 func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.Index) error {
-	if s.state.Applied.Position == 0 && s.found == 0 {
+	if s.state.current.Applied.Position == 0 && s.local.found == 0 {
 		return nil
 	}
 	full, closer, err := filestorage.Open(s.data + node.StageExt)
@@ -24,8 +24,10 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 		return err
 	}
 	defer closer.Close()
-	c := continuity.Case{File: full, Index: index, Earlier: s.file, End: s.state.Applied.Boundary, Repository: s.src}
-	c.Bytes, c.IsAccepted = continuity.Unlike, true
+	c := continuity.Case{File: full, Index: index, Earlier: s.local.file, End: s.state.current.Applied.Boundary,
+		Repository: s.src}
+	c.Bytes = continuity.Unlike
+	c.IsAccepted = true
 	c.Tried = ^continuity.ProbeChain // only its own file shows what the standby has
 	v, err := c.Decide(ctx)
 	switch err = cmp.Or(err, c.Damage); {
@@ -41,26 +43,26 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 			"if the master's Data.fs is lost, make this host the master: %s\n"+
 			"if the master was backed up with --replaced or reset to an older state on purpose, rejoin, which moves "+
 			"the transactions that only this standby has to a separate file and lists them: %s",
-			fault.Run("promote", "--data", s.data), s.rejoin(s.src)))
+			fault.Run("promote", "--data", s.data), s.local.rejoin(s.src)))
 }
 
 // warnOfLoss warns of a pack that has removed more than half of the objects. That may be right. A mistake can still be
 // undone from the repository.
 func (s *follower) warnOfLoss(ctx context.Context, seg segment, after *filestorage.Index) error {
-	if err := s.needIndex(ctx); err != nil || s.index == nil || after.Len() >= s.index.Len()/2 {
+	if err := s.needIndex(ctx); err != nil || !s.index.isLoaded() || after.Len() >= s.index.objects()/2 {
 		return err
 	}
 	s.logger.Warn("the master's pack has removed more than half of the objects: check that the site is intact",
-		"data", s.data, "increment", seg.inc.File, "before", s.index.Len(), "after", after.Len())
+		"data", s.data, "increment", seg.inc.File, "before", s.index.objects(), "after", after.Len())
 	return nil
 }
 
 // fromOwn returns a full backup that is built from Data.fs, if it has a patch whose base that file begins with.
 func (s *follower) fromOwn(ctx context.Context, full repository.Increment) (_ repository.Increment, ok bool) {
-	if full.Entry.Data.Patch == nil || s.file == nil {
+	if full.Entry.Data.Patch == nil || s.local.file == nil {
 		return full, false
 	}
-	own, chain, _ := repository.Reuse(ctx, s.src, []repository.Increment{full}, s.file)
+	own, chain, _ := repository.Reuse(ctx, s.src, []repository.Increment{full}, s.local.file)
 	return own[0], chain != ""
 }
 

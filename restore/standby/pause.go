@@ -24,7 +24,7 @@ const rereadEvery = time.Minute
 
 // pause waits for the next poll. Meanwhile it applies what the journal of the source brings, if there is one.
 func (w *watcher) pause(ctx context.Context, news, frames <-chan struct{}) error {
-	if w.follower.sourceIs(backend.SegmentsJournals) {
+	if w.follower.source.has(backend.SegmentsJournals) {
 		return w.pauseInSegments(ctx)
 	}
 	next := time.After(w.Interval)
@@ -48,12 +48,12 @@ func (w *watcher) pause(ctx context.Context, news, frames <-chan struct{}) error
 			heard = true
 		case <-look:
 		}
-		was := w.follower.state.Applied.Position
+		was := w.follower.state.current.Applied.Position
 		if there, err := w.follower.applyJournal(ctx); !there || err != nil {
 			return nil // the next increment is there, or the poll finds out what is wrong
 		}
 		w.live = time.Now()
-		if !heard && w.follower.state.Applied.Position > was && !w.deaf { // another host has written it
+		if !heard && w.follower.state.current.Applied.Position > was && !w.deaf { // another host has written it
 			select {
 			case <-frames:
 			case <-time.After(w.LiveInterval):
@@ -61,7 +61,7 @@ func (w *watcher) pause(ctx context.Context, news, frames <-chan struct{}) error
 			}
 		}
 		if time.Since(told) >= time.Second {
-			w.report(ctx, w.follower.state)
+			w.report(ctx, w.follower.state.current)
 			told = time.Now()
 		}
 	}
@@ -72,10 +72,11 @@ func (w *watcher) pause(ctx context.Context, news, frames <-chan struct{}) error
 // One that could not be used is read again from its beginning. A reader may come across bytes that are about to be
 // replaced: after a power failure of the source, or before all of a write has arrived at a file server.
 func (w *watcher) follow(ctx context.Context) error {
-	if time.Since(w.reread) >= w.follower.pace(rereadEvery, bucketLookEvery) {
-		for _, t := range []*tail{&w.follower.tail, &w.follower.late} {
+	if time.Since(w.reread) >= w.follower.source.pace(rereadEvery, bucketLookEvery) {
+		for _, t := range []*tail{&w.follower.journals.tail, &w.follower.journals.late} {
 			if t.bad {
-				*t, w.reread = tail{}, time.Now()
+				*t = tail{}
+				w.reread = time.Now()
 			}
 		}
 	}
@@ -83,9 +84,10 @@ func (w *watcher) follow(ctx context.Context) error {
 	if there {
 		w.live = time.Now()
 	}
-	if t := &w.follower.tail; err == nil && (w.Once || t.bad) {
-		if time.Since(t.examined) >= w.follower.pace(0, bucketLookEvery) { // it reads every segment
-			t.problem, t.examined = w.follower.lostInJournal(ctx), time.Now()
+	if t := &w.follower.journals.tail; err == nil && (w.Once || t.bad) {
+		if time.Since(t.examined) >= w.follower.source.pace(0, bucketLookEvery) { // it reads every segment
+			t.problem = w.follower.journals.lostInJournal(ctx, w.follower.state.current.Applied)
+			t.examined = time.Now()
 		}
 		err = t.problem
 	}

@@ -156,7 +156,7 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 		return res, err
 	}
 	if !master {
-		defer func() { err = errors.Join(err, s.close()) }()
+		defer func() { err = errors.Join(err, s.local.close()) }()
 		err := retry(ctx, deadline, func() error { return s.open(ctx) })
 		if err == nil {
 			err = s.prepare(ctx)
@@ -186,19 +186,28 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 		}
 		return res, err
 	}
-	if s.state.Promotion.Undelivered == "" {
+	if s.state.current.Promotion.Undelivered == "" {
 		s.announce(ctx)
 		p.findAbandoned(ctx)
 	}
-	res = promoted(o.Data, s.state)
+	res = promoted(o.Data, s.state.current)
 	res.Applied = s.applied
 	return res, nil
 }
 
 func (o PromoteOptions) newPromotion() *promotion {
-	s := newFollower(o.Data, o.Source, unobserved{})
-	s.promoting, s.noDrain, s.logger, s.now, s.version = true, o.NoDrain, o.Log, o.Now, o.Version
-	s.patience, s.ignoresLater, s.givesUp = o.DrainLimit, o.IgnoreLaterFormats, o.NoDrain
+	s := newFollower(followerOptions{
+		data:         o.Data,
+		src:          o.Source,
+		version:      o.Version,
+		observer:     unobserved{},
+		logger:       o.Log,
+		now:          o.Now,
+		promoting:    true,
+		givesUp:      o.NoDrain,
+		ignoresLater: o.IgnoreLaterFormats,
+		patience:     o.DrainLimit,
+	})
 	return &promotion{PromoteOptions: o, s: s}
 }
 
@@ -208,17 +217,19 @@ func (p *promotion) begin(ctx context.Context) (before node.State, there, master
 	if before, there, err = node.ReadState(p.Data); err != nil {
 		return
 	}
-	if s.state = before; before.Blobs == nil {
-		s.blobs.Directory = p.Blobs
+	s.state.current = before
+	if before.Blobs == nil {
+		s.blobs.options.Directory = p.Blobs
 	}
 	if master, err = p.findMaster(ctx, before, there); err != nil {
 		return
 	}
 	if !master && p.Source != nil { // a master applies nothing, and usually has nothing to decide
-		err = cmp.Or(s.refuseKey(backend.RequireUnsealed(p.Source)), s.refuseDeciding(s.cannotDecide(ctx, false)))
+		err = cmp.Or(s.publisher.refuseKey(backend.RequireUnsealed(p.Source)),
+			s.publisher.refuseDeciding(s.publisher.cannotDecide(ctx, false)))
 	}
 	if err == nil {
-		err = p.refuseLaterFiles(ctx, s.state.Applied.Entry.Name)
+		err = p.refuseLaterFiles(ctx, s.state.current.Applied.Entry.Name)
 	}
 	if err == nil && master {
 		p.barred = p.askOwnLog(ctx)
@@ -234,7 +245,7 @@ func (p *promotion) findAbandoned(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(p.DrainLimit, answerLimit))
 	defer cancel()
-	result, _ := abandoned.Examine(ctx, p.Data, p.s.state, p.s.src) // check repeats it, and reports a failure
+	result, _ := abandoned.Examine(ctx, p.Data, p.s.state.current, p.s.src) // check repeats it, and reports a failure
 	result.Keep(ctx, p.Log)
 }
 
@@ -273,9 +284,9 @@ func (p *promotion) findMaster(ctx context.Context, st node.State, there bool) (
 	}
 	p.offering = p.Repository != nil && m.Last.Kind == history.Offered
 	if there {
-		p.s.state.Applied.Boundary = m.Applied.Boundary
+		p.s.state.current.Applied.Boundary = m.Applied.Boundary
 	} else {
-		p.s.state = m.State
+		p.s.state.current = m.State
 	}
 	return true, nil
 }
@@ -288,7 +299,7 @@ func (p *promotion) askOwnLog(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.DrainLimit)
 	defer cancel()
-	self := p.s.state.View("")
+	self := p.s.state.current.View("")
 	sight := repository.ReadLog(p.Backups).Sight(ctx, self.Line, history.Hint{})
 	switch v := history.Judge(history.Backup, history.View{Node: self, Log: sight}); v.Rule {
 	case history.OfferOpen, history.HandedOver, history.NoMaster, history.Superseded:

@@ -42,11 +42,12 @@ func (o PromoteOptions) plan(ctx context.Context) (res PromoteResult, err error)
 		return already(o.Data, before), nil
 	case v.Step == history.RecordStandby && v.Error() != nil,
 		(v.Step == history.Stop || v.Step == history.CopyPromoted) && p.mustStop(v, view):
-		return res, Refusal(v, s.state)
+		return res, Refusal(v, s.state.current)
 	}
-	res = promoted(o.Data, s.state)
-	res.PromotionReport = node.PromotionReport{Host: s.state.Host}
-	if res.Epoch = max(res.Epoch, view.Log.Line().At.Epoch) + 1; v.Rule == history.Assumed {
+	res = promoted(o.Data, s.state.current)
+	res.PromotionReport = node.PromotionReport{Host: s.state.current.Host}
+	res.Epoch = max(res.Epoch, view.Log.Line().At.Epoch) + 1
+	if v.Rule == history.Assumed {
 		res.Epoch = v.Entry.Epoch
 	}
 	if v.Rule == history.Blind {
@@ -89,7 +90,7 @@ func (p *promotion) refuseData(ctx context.Context, st node.State) error {
 func (p *promotion) planDrain(ctx context.Context, res *PromoteResult) error {
 	s, last := p.s, end(p.seen, "")
 	if !p.NoDrain {
-		if err := s.leadsOn(ctx, p.seen); err != nil {
+		if err := p.leadsOn(ctx, p.seen); err != nil {
 			return err
 		}
 	}
@@ -97,21 +98,23 @@ func (p *promotion) planDrain(ctx context.Context, res *PromoteResult) error {
 	var err error
 	for !p.NoDrain && len(res.Missing) > 0 {
 		next := res.Missing[0]
-		if err = s.verifyPending(ctx, next); err != nil {
+		if err = p.verifyPending(ctx, next); err != nil {
 			break
 		}
 		if next.LastTID >= res.LastTID {
 			res.Boundary = next.Boundary
 		}
-		res.Missing, res.Unapplied, res.Applied = res.Missing[1:], res.Unapplied-1, res.Applied+1
+		res.Missing = res.Missing[1:]
+		res.Unapplied--
+		res.Applied++
 	}
 	if err == nil && !p.NoDrain {
 		var inc repository.Increment
-		if inc, err = journalAfter(ctx, s.log, s.src, last); !inc.Empty() && inc.End > res.Position {
+		if inc, err = journalAfter(ctx, s.source.log, s.src, last); !inc.Empty() && inc.End > res.Position {
 			res.Boundary.Boundary = history.Boundary{Position: inc.End, LastTID: inc.LastJournalTID()}
 		}
-		s.state.Applied.Entry = last
-		err = cmp.Or(err, s.lostInJournal(ctx))
+		s.state.current.Applied.Entry = last
+		err = cmp.Or(err, s.journals.lostInJournal(ctx, s.state.current.Applied))
 	}
 	if err != nil {
 		if ctx.Err() == nil && failureOf(err) == rejected {
@@ -119,19 +122,20 @@ func (p *promotion) planDrain(ctx context.Context, res *PromoteResult) error {
 		}
 		res.Missing = slices.Insert(res.Missing, 0, node.Missing{Why: err.Error()})
 	}
-	if res.LastTime = res.LastTID.Time(); res.Applied == 0 { // the promotion compares before it applies increments
-		s.state.Applied.LastTID = res.LastTID
+	res.LastTime = res.LastTID.Time()
+	if res.Applied == 0 { // the promotion compares before it applies increments
+		s.state.current.Applied.LastTID = res.LastTID
 	}
 	return p.compareOthers()
 }
 
 // verifyPending reads an increment that lookBack has listed.
-func (s *follower) verifyPending(ctx context.Context, m node.Missing) error {
+func (p *promotion) verifyPending(ctx context.Context, m node.Missing) error {
 	if m.Entry == (history.Ref{}) { // Increment is the entry that could not be read
-		_, err := backend.ReadSmall(ctx, s.src, m.Increment, history.MaxEntry)
+		_, err := backend.ReadSmall(ctx, p.s.src, m.Increment, history.MaxEntry)
 		return cmp.Or(err, error(fault.New(fault.Corrupt, "%s", m.Why)))
 	}
-	r, err := s.read(ctx, m.Entry.Name)
+	r, err := p.s.source.read(ctx, m.Entry.Name)
 	if err != nil {
 		return err
 	}
@@ -139,5 +143,5 @@ func (s *follower) verifyPending(ctx context.Context, m node.Missing) error {
 	if err != nil {
 		return err
 	}
-	return segmentOf(ctx, s.src, inc).checkAlone(ctx, filestorage.NewChecker(inc.File, inc.Start), io.Discard)
+	return segmentOf(ctx, p.s.src, inc).checkAlone(ctx, filestorage.NewChecker(inc.File, inc.Start), io.Discard)
 }

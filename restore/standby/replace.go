@@ -1,18 +1,44 @@
 package standby
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"io"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/crashpoint"
-	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/stage"
 )
+
+// rebuild replaces Data.fs by a full.
+func (s *follower) rebuild(ctx context.Context, full repository.Increment) (err error) {
+	own, isOwn := s.fromOwn(ctx, full)
+	seg := segmentOf(ctx, s.src, own)
+	seg.Zeros, err = s.source.zeros(ctx, *full.Entry, s.state.current.Led())
+	if err != nil {
+		return err
+	}
+	for _, z := range seg.Zeros {
+		// The judge cannot compare numbers with a fork point that the log no longer has.
+		at := s.state.current.Applied
+		if z.Kind == history.Promoted && z.Previous.IsLocator() && z.Previous.Epoch == at.Entry.Epoch &&
+			at.LastTID > z.Promotion.Boundary.LastTID {
+			how := fmt.Sprintf("it has transactions after %s, which %s did not have when it was promoted",
+				z.Promotion.Boundary.LastTID, z.Host)
+			return s.state.diverged(how)
+		}
+	}
+	if isOwn {
+		return s.replaceFromOwn(ctx, seg, full)
+	}
+	return s.replace(ctx, seg)
+}
 
 // replace builds a Data.fs from a full and swaps it in. What a crash leaves after each point:
 //
@@ -22,34 +48,35 @@ import (
 //	swapped     the new file in the place of Data.fs; the next run lets the state claim it
 //	reached     the state claims the new file
 func (s *follower) replace(ctx context.Context, seg segment) (err error) {
-	if n, _ := seg.inc.BlobCount(); n > 0 && s.state.Blobs != nil && !s.promoting { // to build it may take hours
-		if err := s.findBlobDirectory(ctx); err != nil {
+	// The blob directory is checked first: building the file may take hours.
+	if n, _ := seg.inc.BlobCount(); n > 0 && s.state.current.Blobs != nil && !s.promoting {
+		if err := s.blobs.findDirectory(ctx, s.state); err != nil {
 			return err
 		}
 	}
 	s.logger.Info("building from a full backup", "data", s.data, "increment", seg.inc.File, "bytes", seg.Position)
 	full, err := stage.Create(s.data, node.StageExt)
 	if err != nil {
-		return s.unwritable(err)
+		return s.state.unwritable(err)
 	}
 	defer full.End(&err)
 	full.Damage = seg.inc.Inherited(s.src.String(), s.data)
-	index, err := s.build(ctx, seg, full)
+	index, err := s.local.build(ctx, seg, full)
 	if err != nil {
 		return err
 	}
 	isAhead, err := s.isAheadOf(ctx, seg)
 	if isAhead {
-		seg, err = s.carryOver(ctx, seg, full, index)
+		seg, err = s.local.carryOver(ctx, seg, full, index)
 	}
 	if err != nil {
 		return err
 	}
 	if err := full.Finish(nil, 0); err != nil { // the index is saved at the end
-		return s.unwritable(err)
+		return s.state.unwritable(err)
 	}
 	crashpoint.At(ctx, "staged")
-	if err := s.unchanged(); err != nil { // it may have taken long
+	if err := s.local.unchanged(); err != nil { // it may have taken long
 		return err
 	}
 	if !isAhead {
@@ -57,61 +84,89 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 			return err
 		}
 	}
-	if err := s.bringBlobs(ctx, true, seg.inc); err != nil {
+	blobs, err := s.blobs.bring(ctx, s.state, true, seg.inc)
+	if err != nil {
 		return err
 	}
 	if full.Damage != nil {
-		if err := s.keepSound(ctx); err != nil {
-			return s.unwritable(err)
+		if err := s.local.keepSound(ctx); err != nil {
+			return s.state.unwritable(err)
 		}
 	}
-	if err := s.retireBlobs(ctx, seg.inc); err != nil {
+	if err := s.retired.add(ctx, s.local.file, s.state.current, seg.inc); err != nil {
 		return err
 	}
-	if err := s.intend(seg); err != nil {
+	if err := s.state.intend(seg, s.now()); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "intended")
-	s.indexSaved, s.index = 0, nil // also after an error the new file may be in its place
+	s.index.forget() // also after an error the new file may be in its place
 	if err := full.Swap(ctx); err != nil {
-		return s.unwritable(err)
+		return s.state.unwritable(err)
 	}
 	crashpoint.At(ctx, "swapped")
-	if err := s.openFile(); err != nil {
+	if err := s.local.openFile(); err != nil {
 		return err
 	}
-	s.index, s.indexed = index, seg.Position
-	if err := s.reached(ctx, seg, 1); err != nil {
+	s.index.set(index, seg.Position)
+	if err := s.reached(ctx, seg, 1, blobs); err != nil {
 		return err
 	}
-	s.show(ctx)
+	s.index.show(ctx, s.state.current)
 	return nil
 }
 
-// keepSound keeps a Data.fs that a damaged full backup is about to replace: it may have the last good copy of those
-// records. One that is known to be damaged itself is not kept, so further packs do not fill the disk.
-func (s *follower) keepSound(ctx context.Context) error {
-	if _, isDamaged := finding.Open(ctx, s.data, nil).Get(finding.AlteredData); isDamaged || s.file == nil {
-		return nil
-	}
-	kept, err := durable.KeepReplaced(s.data)
-	if err == nil {
-		s.logger.Warn("the old Data.fs is kept under another name", "file", kept,
-			"reason", "the full backup that replaces it has damaged records",
-			"next", "remove that file after the repair")
-	}
-	return err
-}
-
 // build writes a full to into while it verifies it, and returns its index.
-func (s *follower) build(ctx context.Context, seg segment, into io.Writer) (*filestorage.Index, error) {
+func (d *dataFile) build(ctx context.Context, seg segment, into io.Writer) (*filestorage.Index, error) {
 	index := &filestorage.Index{}
 	check := indexing(seg.inc.File, 0, index)
 	out := &streams.Sink{W: into}
 	var hash repository.EndHasher
 	err := seg.check(ctx, check, &hash, out)
 	if out.Err != nil {
-		return nil, s.unwritable(out.Err)
+		return nil, d.state.unwritable(out.Err)
 	}
 	return index, err
+}
+
+// isAheadOf reports whether Data.fs continues a full backup with commits that a journal delivered while that backup
+// was being shipped. The source has them after the full backup, which rules out a rollback of the master.
+func (s *follower) isAheadOf(ctx context.Context, full segment) (bool, error) {
+	at := s.state.current.Applied
+	if at.Position <= full.Position {
+		return false, nil
+	}
+	if holds, err := full.Holds(s.local.file); !holds || err != nil {
+		return false, err
+	}
+	has, err := repository.HasTransactionAfter(ctx, s.src, full.Entry.Name, at.LastTID)
+	return has, unreadable(ctx, err)
+}
+
+// carryOver appends those commits to a staged full backup and its index, so that the standby never rolls back, and
+// returns the segment with the new end. Nothing is taken from a damaged Data.fs: the next steps read the source.
+func (d *dataFile) carryOver(ctx context.Context, full segment, into io.Writer,
+	index *filestorage.Index) (segment, error) {
+	if _, isDamaged := finding.Open(ctx, d.path, nil).Get(finding.AlteredData); isDamaged {
+		return full, nil
+	}
+	at, out := d.state.current.Applied, &streams.Sink{W: into}
+	check := indexing(d.path, full.Position, index)
+	later := io.NewSectionReader(d.file, full.Position, at.Position-full.Position)
+	_, err := io.Copy(io.MultiWriter(check, out), later)
+	if out.Err != nil {
+		return full, d.state.unwritable(out.Err)
+	}
+	full.Boundary.Boundary = at.Boundary.Boundary
+	return full, cmp.Or(err, check.Close())
+}
+
+// indexing returns a checker of the bytes from a position on, which adds their records to an index.
+func indexing(name string, from int64, index *filestorage.Index) *filestorage.Checker {
+	check := filestorage.NewChecker(name, from)
+	check.OnRecord = func(r filestorage.Record, _ []byte) error {
+		index.Set(r.OID, r.Pos)
+		return nil
+	}
+	return check
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/google/uuid"
 
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -34,24 +33,19 @@ func (s *follower) begin(ctx context.Context, epoch int, taking bool) error {
 	if err := s.needIndex(ctx); err != nil { // before anything is final: later it does not take long
 		return err
 	}
-	st := s.state
+	st := s.state.current
 	st.Promoting = &node.Promoting{ID: uuid.NewString(), Epoch: epoch, Taking: taking}
-	if err := s.setState(st); err != nil {
+	if err := s.state.write(st); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "promoting")
 	return nil
 }
 
-// aimsAt reports whether the state has a promotion to that epoch.
-func (s *follower) aimsAt(epoch int) bool {
-	return s.state.Promoting != nil && s.state.View("").Epoch == epoch
-}
-
 // aim makes the state have a promotion to that epoch, before anything is written to the log: the epoch tells the judge
 // whether another host was faster.
 func (s *follower) aim(ctx context.Context, epoch int, taking bool) error {
-	st := s.state
+	st := s.state.current
 	if st.Promoting == nil {
 		return s.begin(ctx, epoch, taking)
 	}
@@ -65,19 +59,19 @@ func (s *follower) aim(ctx context.Context, epoch int, taking bool) error {
 	}
 	p.Epoch = epoch
 	st.Promoting = &p
-	return s.setState(st)
+	return s.state.write(st)
 }
 
 // closeEpoch ends the newest epoch in the log, with a closed entry, or with a taken one where the master has offered
 // its role. Nothing can follow there, so what is applied then is all that there is. The master withdraws an offer with
 // the same number: one of the two wins.
 func (s *follower) closeEpoch(ctx context.Context, kind history.Kind, v history.Verdict, sight history.Sight) error {
-	if !s.aimsAt(v.Entry.Epoch + 1) {
+	if !s.state.aimsAt(v.Entry.Epoch + 1) {
 		return s.aim(ctx, v.Entry.Epoch+1, kind == history.Taken)
 	}
-	e := s.state.NewEntry(kind, v.Entry.Name, sight.Epochs[len(sight.Epochs)-1].Head, s.now(), s.version)
-	e.Promotion = &history.Promotion{ID: s.state.Promoting.ID}
-	if err := s.publish(ctx, e); err != nil {
+	e := s.state.current.NewEntry(kind, v.Entry.Name, sight.Epochs[len(sight.Epochs)-1].Head, s.now(), s.version)
+	e.Promotion = &history.Promotion{ID: s.state.current.Promoting.ID}
+	if err := s.publisher.publish(ctx, e); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "closed")
@@ -87,17 +81,18 @@ func (s *follower) closeEpoch(ctx context.Context, kind history.Kind, v history.
 // beginEpoch creates the promoted entry, which was kept in the state before: a lost answer cannot become a second
 // promotion.
 func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight history.Sight) error {
-	if !s.aimsAt(v.Entry.Epoch) {
+	if !s.state.aimsAt(v.Entry.Epoch) {
 		return s.aim(ctx, v.Entry.Epoch, false)
 	}
-	if s.state.Promoting.Entry == nil {
-		if !s.state.Promoting.Taking { // an offer follows the last commit
-			later := repository.RefuseLaterJournals(ctx, s.src, s.state.Applied.Entry.Name)
+	if s.state.current.Promoting.Entry == nil {
+		if !s.state.current.Promoting.Taking { // an offer follows the last commit
+			later := repository.RefuseLaterJournals(ctx, s.src, s.state.current.Applied.Entry.Name)
 			if err := s.refuseLater(later); err != nil {
 				return err
 			}
 		}
-		if !s.noDrain && !s.state.Promoting.Taking { // nothing follows in the log, and the journal may have more
+		// Nothing follows in the log, and the journal may have more.
+		if !s.noDrain && !s.state.current.Promoting.Taking {
 			if err := s.drainJournal(ctx); err != nil {
 				return err
 			}
@@ -105,32 +100,14 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 		view := s.view(sight)
 		view.NoDrain = false
 		drained := view.Node.Role == history.Standby && history.Judge(history.Promote, view).Step == v.Step
-		return s.keepEntry(ctx, v.Entry.Name, drained, s.staleFormat(ctx, sight))
+		format := s.source.staleFormat(ctx, sight, s.state.current.Applied.Entry.Name)
+		return s.keepEntry(ctx, v.Entry.Name, drained, format)
 	}
-	if err := s.publish(ctx, s.state.Promoting.Entry); err != nil {
+	if err := s.publisher.publish(ctx, s.state.current.Promoting.Entry); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "begun")
 	return nil
-}
-
-// staleFormat returns the greatest format of the increments that a promotion leaves behind, if they can be read.
-// Release 10db72c takes a chain whose entries it does not understand for one of repozo, and would recover it.
-func (s *follower) staleFormat(ctx context.Context, sight history.Sight) int {
-	format, fork := history.Format, s.state.Applied.Entry.Name
-	for at := sight.Line().At; at.Compare(fork) > 0; {
-		last, ok, _ := s.log.NewestIncrement(ctx, at)
-		if !ok || last.Compare(fork) <= 0 {
-			break
-		}
-		format = max(format, last.Format)
-		full, ok, _ := s.log.FullOf(ctx, last)
-		if !ok {
-			break
-		}
-		at = *full.Previous
-	}
-	return format
 }
 
 // mostLed is how many promotions a promoted entry may list.
@@ -138,13 +115,13 @@ const mostLed = 32
 
 // keepEntry puts the promoted entry into the state.
 func (s *follower) keepEntry(ctx context.Context, name history.Name, drained bool, format int) error {
-	if s.file != nil {
-		if err := s.saveIndex(ctx); err != nil {
+	if s.local.file != nil {
+		if err := s.index.save(ctx, s.local.file, s.state.current); err != nil {
 			s.logger.Warn("the index could not be written: the ZEO server builds it when it starts", "data", s.data,
 				"err", err)
 		}
 	}
-	st := s.state
+	st := s.state.current
 	e := st.NewEntry(history.Promoted, name, st.Applied.Entry, s.now(), s.version)
 	e.Format = format
 	e.Promotion = &history.Promotion{ID: st.Promoting.ID, Boundary: &st.Applied.Boundary.Boundary, Drained: drained,
@@ -156,45 +133,25 @@ func (s *follower) keepEntry(ctx context.Context, name history.Name, drained boo
 	}
 	e.Promotion.Led = e.Promotion.Led[max(0, len(e.Promotion.Led)-mostLed):]
 	p := *st.Promoting
-	p.Entry, p.Epoch = e, name.Epoch
+	p.Entry = e
+	p.Epoch = name.Epoch
 	st.Promoting = &p
-	if err := s.setState(st); err != nil {
+	if err := s.state.write(st); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "entry kept")
 	return nil
 }
 
-// publish creates an entry in the log. Another host may have been faster: the next look tells.
-func (s *follower) publish(ctx context.Context, e *history.Entry) (err error) {
-	if s.sourceIs(backend.StoresObjects) {
-		s.proven = false // the store may have changed since watch began
-	}
-	if why := s.cannotDecide(ctx, true); why != nil {
-		return s.refuseDeciding(why)
-	}
-	if !s.proven {
-		err = backend.ProveExclusive(ctx, s.src)
-		s.proven = err == nil
-	}
-	if err == nil {
-		_, _, err = s.log.Append(ctx, e)
-	}
-	if err != nil && ctx.Err() == nil {
-		return &unusableError{node.Unreadable(err)}
-	}
-	return err
-}
-
 // recordPromoted makes the node the master, with one write of the state.
 func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report func() node.PromotionReport) error {
-	if s.state.Promoting == nil {
+	if s.state.current.Promoting == nil {
 		return s.begin(ctx, v.Entry.Epoch, false)
 	}
-	e := s.state.Promoting.Entry
+	e := s.state.current.Promoting.Entry
 	switch {
 	case v.Rule == history.Assumed:
-		r, err := s.read(ctx, v.Entry.Name)
+		r, err := s.source.read(ctx, v.Entry.Name)
 		if err != nil {
 			return err
 		}
@@ -202,20 +159,27 @@ func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report
 	case e == nil:
 		return s.keepEntry(ctx, v.Entry.Name, false, history.Format)
 	}
-	st, p := s.state, report()
-	p.Time, p.Host, p.Boundary = s.now().UTC(), st.Host, st.Applied.Boundary
-	p.Handover, p.Drained = st.Promoting.Taking && p.Undelivered == "", e.Promotion.Drained
+	st, p := s.state.current, report()
+	p.Time = s.now().UTC()
+	p.Host = st.Host
+	p.Boundary = st.Applied.Boundary
+	p.Handover = st.Promoting.Taking && p.Undelivered == ""
+	p.Drained = e.Promotion.Drained
 	isGivenUp := s.givesUp && p.Undelivered == "" // by a person, who gets the list
-	isComplete := p.Drained && len(p.Missing) == 0 && s.undrained == nil && !s.tail.bad
+	isComplete := p.Drained && len(p.Missing) == 0 && s.undrained == nil && !s.journals.tail.bad
 	if st.Role == node.Standby && !isGivenUp && !isComplete && !p.Handover {
 		if err := abandoned.Suspect(s.data); err != nil {
-			return s.unwritable(err)
+			return s.state.unwritable(err)
 		}
 	}
 	st.Zeros = append(slices.Clip(st.Led()), e)
-	st.Role, st.Applied.Entry, st.Promoting, st.Promotion = node.Promoted, e.Ref(), nil, &p
-	st.Condition, st.Unserved = node.Condition{Name: string(node.Promoted), Since: p.Time}, s.accepts
-	if err := s.setState(st); err != nil {
+	st.Role = node.Promoted
+	st.Applied.Entry = e.Ref()
+	st.Promoting = nil
+	st.Promotion = &p
+	st.Condition = node.Condition{Name: string(node.Promoted), Since: p.Time}
+	st.Unserved = s.accepts
+	if err := s.state.write(st); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "promoted")
@@ -225,13 +189,13 @@ func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report
 // recordStandby ends a promotion that another host has won, or an offer that was withdrawn.
 func (s *follower) recordStandby(v history.Verdict) error {
 	s.logger.Warn("a promotion of this node has ended without effect", "data", s.data, "reason", v.Text())
-	st := s.state
+	st := s.state.current
 	st.Promoting = nil
-	if err := s.setState(st); err != nil || !s.ownTail {
+	if err := s.state.write(st); err != nil || !s.local.ownTail {
 		return err
 	}
-	s.ownTail = false // what its server has committed as the master is a divergence now
-	return s.unchanged()
+	s.local.ownTail = false // what its server has committed as the master is a divergence now
+	return s.local.unchanged()
 }
 
 // announce reports to the source that the node is the master. A failure is only logged.
@@ -239,7 +203,7 @@ func (s *follower) announce(ctx context.Context) {
 	if s.src == nil {
 		return
 	}
-	if err := node.Report(ctx, s.src, node.StandbyStatusOf(s.state, ""), s.now(), time.Time{}); err != nil {
+	if err := node.Report(ctx, s.src, node.StandbyStatusOf(s.state.current, ""), s.now(), time.Time{}); err != nil {
 		s.logger.Warn("the status of this node could not be written", "repository", s.src, "err", err)
 	}
 }

@@ -49,7 +49,7 @@ func (w *watcher) yielded(ctx context.Context) error {
 		switch {
 		case err == nil && st.Role == node.Promoted:
 			w.Log.Info("this node was promoted", "data", w.Data, "epoch", st.Epoch())
-			w.follower.state = st
+			w.follower.state.current = st
 			return nil
 		case !under:
 			return fault.New(fault.Busy, "a promotion of %s has ended, and this node is not the master", w.Data).

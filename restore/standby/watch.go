@@ -106,7 +106,8 @@ func Watch(ctx context.Context, o WatchOptions) (WatchResult, error) {
 		w.Observer = unobserved{}
 	}
 	var err error
-	if w.Data, err = filepath.Abs(o.Data); err != nil {
+	w.Data, err = filepath.Abs(o.Data)
+	if err != nil {
 		return WatchResult{}, err
 	}
 	if err := durable.MustBeMounted(w.Data); err != nil {
@@ -131,11 +132,11 @@ func Watch(ctx context.Context, o WatchOptions) (WatchResult, error) {
 	defer cancel(nil)
 	go w.stepAside(inner, cancel)
 	w.follower = w.newFollower()
-	defer w.follower.close() // by a panic as well
-	var ended error          // the index could not be written, or the lock not be released
+	defer w.follower.local.close() // by a panic as well
+	var ended error                // the index could not be written, or the lock not be released
 	if err = w.follower.open(inner); err == nil {
-		w.Observer.Began(w.follower.state)
-		w.found = w.follower.state.Condition
+		w.Observer.Began(w.follower.state.current)
+		w.found = w.follower.state.current.Condition
 		if w.Readers != nil { // they need no source
 			if err := w.follower.needIndex(inner); err != nil && inner.Err() == nil {
 				w.Log.Error("clients cannot read the standby yet", "data", w.Data, "err", err)
@@ -159,9 +160,9 @@ func Watch(ctx context.Context, o WatchOptions) (WatchResult, error) {
 		}
 	}
 	if w.tookOver {
-		err = w.succeed(ctx, w.follower.state)
+		err = w.succeed(ctx, w.follower.state.current)
 	}
-	res := WatchResult{Increments: w.follower.applied, State: w.follower.state, TookOver: w.tookOver}
+	res := WatchResult{Increments: w.follower.applied, State: w.follower.state.current, TookOver: w.tookOver}
 	return res, errors.Join(err, ended)
 }
 
@@ -182,11 +183,21 @@ type watcher struct {
 }
 
 func (w *watcher) newFollower() *follower {
-	s := newFollower(w.Data, w.Source, w.Observer)
-	s.logger, s.now, s.allowed, s.before = w.Log, w.Now, w.notMaster, w.BeforeReplay
-	s.spool, s.version, s.accepts, s.blobs = cmp.Or(w.Spool, defaultSpool), w.Version, w.AcceptHandover, w.Blobs
-	s.readers, s.searchesBlobs = w.Readers, !w.Once || w.AcceptHandover
-	return s
+	return newFollower(followerOptions{
+		data:          w.Data,
+		src:           w.Source,
+		version:       w.Version,
+		observer:      w.Observer,
+		logger:        w.Log,
+		now:           w.Now,
+		spool:         w.Spool,
+		accepts:       w.AcceptHandover,
+		blobs:         w.Blobs,
+		searchesBlobs: !w.Once || w.AcceptHandover,
+		readers:       w.Readers,
+		allowed:       w.notMaster,
+		before:        w.BeforeReplay,
+	})
 }
 
 // stepAside cancels the watch when a promotion waits for its lock.
@@ -249,8 +260,8 @@ func isFinal(err error) bool {
 // poll applies what is new in the source.
 func (w *watcher) poll(ctx context.Context) error {
 	s := w.follower
-	if s.still(ctx, w.quiet) {
-		if err := s.unchanged(); err != nil {
+	if s.source.still(ctx, w.quiet) {
+		if err := s.local.unchanged(); err != nil {
 			return err
 		}
 		return w.follow(ctx)
@@ -264,13 +275,15 @@ func (w *watcher) poll(ctx context.Context) error {
 		err = s.catchUp(ctx)
 	}
 	if err == nil {
-		if rerr := s.removeRetired(ctx); rerr != nil && ctx.Err() == nil {
+		rerr := s.retired.removeRetired(ctx, s.local.file, s.state.current)
+		if rerr != nil && ctx.Err() == nil {
 			w.Log.Warn("cannot remove the blobs that the master's pack has removed", "data", w.Data, "err", rerr)
 		}
 	}
-	w.quiet, w.tookOver = quiet{}, s.state.Role == node.Promoted
+	w.quiet = quiet{}
+	w.tookOver = s.state.current.Role == node.Promoted
 	if err == nil && !w.tookOver {
-		w.quiet = quiet{s.state.Applied.Entry.Next(), seen}
+		w.quiet = quiet{s.state.current.Applied.Entry.Next(), seen}
 		err = w.follow(ctx)
 	}
 	return err
@@ -285,11 +298,11 @@ func (w *watcher) stop(ctx context.Context) error {
 	// process has changed keeps the index of that process.
 	_, none := os.Stat(s.data + ".index")
 	wanted := !w.Once || s.applied > 0 || none != nil
-	cheap := s.index != nil || ctx.Err() == nil
-	if s.state.Next == nil && wanted && cheap && s.unchanged() == nil {
-		if err = s.saveIndex(ctx); ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+	cheap := s.index.isLoaded() || ctx.Err() == nil
+	if s.state.current.Next == nil && wanted && cheap && s.local.unchanged() == nil {
+		if err = s.index.save(ctx, s.local.file, s.state.current); ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 			err = nil
 		}
 	}
-	return errors.Join(err, s.close())
+	return errors.Join(err, s.local.close())
 }

@@ -19,6 +19,6 @@ func (replacingBucket) Abilities() backend.Abilities {
 }
 
 func TestAPromotionDoesNotTrustAnEarlierProbeOfABucket(t *testing.T) {
-	s := &follower{src: replacingBucket{backend.Dir(t.TempDir())}, proven: true}
-	require.ErrorIs(t, s.publish(t.Context(), nil), backend.ErrNotExclusive)
+	p := &publisher{source: &source{place: replacingBucket{backend.Dir(t.TempDir())}}, proven: true}
+	require.ErrorIs(t, p.publish(t.Context(), nil), backend.ErrNotExclusive)
 }

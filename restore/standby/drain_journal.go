@@ -7,7 +7,6 @@ import (
 	"math"
 	"path"
 
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -18,37 +17,26 @@ import (
 // has no hash of its whole, so only a second read shows that the first was short. And a live backup continues the
 // journal of the entry before, until the next one has begun. Damage is no error; it is left in s.undrained.
 func (s *follower) drainJournal(ctx context.Context) error {
-	if s.file == nil || s.ownTail {
+	if s.local.file == nil || s.local.ownTail {
 		return nil
 	}
-	want, err := journalAfter(ctx, s.log, s.src, s.state.Applied.Entry) // first, as the old master may still append
+	// This read comes first, as the old master may still append.
+	want, err := journalAfter(ctx, s.source.log, s.src, s.state.current.Applied.Entry)
 	if err == nil || isLasting(err) {
 		_, err = s.applyJournalTo(ctx, math.MaxInt64)
 	}
-	if (err == nil || isLasting(err)) && !want.Empty() && want.End > s.state.Applied.Position {
+	if (err == nil || isLasting(err)) && !want.Empty() && want.End > s.state.current.Applied.Position {
 		err = s.applyAgain(ctx, want)
 	}
 	if err != nil && isLasting(err) {
 		s.logger.Warn("the promotion continues without the end of the journal", "data", s.data, "err", err)
-		s.undrained, err = err, nil
+		s.undrained = err
+		err = nil
 	}
 	return err
 }
 
 func isLasting(err error) bool { return failureOf(err) == damaged || failureOf(err) == settled }
-
-// journalAfter returns the commits that a recovery takes from journals after an entry.
-func journalAfter(ctx context.Context, log *history.Log, src backend.Source, head history.Ref) (
-	inc repository.Increment, _ error) {
-	r, ok, err := log.NewestIncrement(ctx, head)
-	if err == nil && ok {
-		inc, err = repository.JournalAfter(ctx, log, src, head, incrementOf(r))
-	}
-	if err != nil {
-		return repository.Increment{}, unreadable(ctx, err)
-	}
-	return inc, nil
-}
 
 // applyAgain applies a result of journalAfter, from the beginning of its file.
 func (s *follower) applyAgain(ctx context.Context, want repository.Increment) error {
@@ -56,15 +44,15 @@ func (s *follower) applyAgain(ctx context.Context, want repository.Increment) er
 	if err != nil {
 		return err
 	}
-	r, err := s.read(ctx, name)
+	r, err := s.source.read(ctx, name)
 	if err != nil {
 		return err
 	}
-	s.tail = tail{}
-	if _, err = s.applyFrom(ctx, &s.tail, r.Ref(), want.End, always); err != nil {
+	s.journals.tail = tail{}
+	if _, err = s.applyFrom(ctx, &s.journals.tail, r.Ref(), want.End, always); err != nil {
 		return err
 	}
-	if s.state.Applied.Position < want.End {
+	if s.state.current.Applied.Position < want.End {
 		return unusable(fault.New(fault.Gap, "%s has transactions up to %s that cannot be applied", want.File,
 			node.TimeText(want.LastJournalTID())))
 	}
@@ -75,17 +63,17 @@ func (s *follower) applyAgain(ctx context.Context, want repository.Increment) er
 // The entries need no judge: each names the hash of the one before.
 func (s *follower) drainOpen(ctx context.Context) error {
 	for {
-		at := s.state.Applied.Entry
-		_, err := s.read(ctx, at.Next())
+		at := s.state.current.Applied.Entry
+		_, err := s.source.read(ctx, at.Next())
 		if err == nil {
-			err = s.applyNext(ctx, at.Next(), at.Next())
+			err = s.replay(ctx, at.Next(), at.Next())
 		} else if errors.Is(err, fs.ErrNotExist) || isLasting(err) { // the report has the damage of the log
 			err = nil
 		}
 		if err != nil {
 			return err
 		}
-		if s.state.Applied.Entry == at {
+		if s.state.current.Applied.Entry == at {
 			return s.drainJournal(ctx)
 		}
 	}

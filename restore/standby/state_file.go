@@ -1,0 +1,75 @@
+package standby
+
+import (
+	"time"
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore/node"
+)
+
+// stateFile is the state of a Data.fs, in memory and on disk.
+type stateFile struct {
+	data      string // path of Data.fs
+	promoting bool   // the command is promote, not watch
+
+	current node.State // a change in place becomes durable with the next write
+	renewed bool       // the node id in current is not written yet
+}
+
+// read replaces the state in memory by the state on disk.
+func (f *stateFile) read() (err error) {
+	f.current, _, err = node.ReadState(f.data)
+	return err
+}
+
+// identify gives the state a new node id, in memory, unless the state has one for this host and path.
+func (f *stateFile) identify() error {
+	id := f.current.Node
+	err := f.current.Identify(f.data)
+	f.renewed = f.current.Node != id
+	return err
+}
+
+// write makes st the state, durably. After an error the state is as before.
+func (f *stateFile) write(st node.State) error {
+	if err := st.Write(f.data); err != nil {
+		return f.unwritable(err)
+	}
+	f.current = st
+	f.renewed = false
+	return nil
+}
+
+// intend records in the state that Data.fs is about to end with the segment.
+func (f *stateFile) intend(seg segment, now time.Time) error {
+	next := seg.Applied
+	next.Time = now.UTC()
+	st := f.current
+	st.Next = &next
+	st.NextTIDs = seg.TIDs
+	st.Role = node.Standby
+	if len(seg.Zeros) > 0 { // a run that finishes the swap in place of this one has them from nowhere else
+		st.Zeros = seg.Zeros
+		st.Lineage = seg.Zeros[0].Lineage
+	}
+	return f.write(st)
+}
+
+// aimsAt reports whether the state has a promotion to that epoch.
+func (f *stateFile) aimsAt(epoch int) bool {
+	return f.current.Promoting != nil && f.current.View("").Epoch == epoch
+}
+
+// diverged returns the refusal of a Data.fs that is not what its state claims.
+func (f *stateFile) diverged(how string) error { return node.Diverged(f.data, f.current, how) }
+
+// unwritable returns the failure to write Data.fs or its state.
+func (f *stateFile) unwritable(err error) error {
+	again := "start watch again unless it is running"
+	if f.promoting {
+		again = "run promote again"
+	}
+	return fault.Unwritable(f.data, err, again).
+		Keeping("Data.fs is unchanged at position %d, or will be truncated to that position",
+			f.current.Applied.Position)
+}
