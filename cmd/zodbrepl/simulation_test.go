@@ -28,12 +28,15 @@ var (
 func simulatedProduct(t *testing.T) sitetest.Product {
 	cron, err := os.ReadFile("../../scripts/cron/zodbrepl")
 	require.NoError(t, err)
+	formats, err := os.ReadFile("../../docs/format.md")
+	require.NoError(t, err)
 	testkit.Cores(t, 1) // with so little data, a second core only spins
-	return sitetest.Product{Cron: string(cron), Trace: *siteTrace, Run: func(args []string) (int, string) {
+	runCommand := func(args []string) (int, string) {
 		var printed output
 		code := run(args, &printed, &printed)
 		return code, printed.String()
-	}}
+	}
+	return sitetest.Product{Run: runCommand, Cron: string(cron), Formats: string(formats), Trace: *siteTrace}
 }
 
 func TestASiteSurvivesEachHarm(t *testing.T) {

@@ -3,7 +3,7 @@
 // The site has two hosts, a directory target that the standby follows, and an encrypted and locked bucket for which
 // the hosts have writer.key. The master runs the packaged cron file; the standby runs watch --once and verify.
 //
-//	sitetest.Product{Run: run, Cron: text}.History(t, seed)
+//	sitetest.Product{Run: run, Cron: cron, Formats: page}.History(t, seed)
 //
 // A failure begins with the promise that is broken:
 //
@@ -13,6 +13,7 @@
 //	steps      typing the first suggested step, repeatedly, reaches OK if the data exists somewhere
 //	healing    a repository or target gets a file back without a person, if the master can read another copy of it
 //	patches    only a target that has opted in has any; it keeps and locks their bases, and gets a whole file in time
+//	formats    every file of a host or a copy has a row in docs/format.md
 //
 // The package imports nothing of the product. It writes Data.fs and reads the copies by docs/format.md.
 package sitetest

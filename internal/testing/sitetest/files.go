@@ -69,6 +69,7 @@ func (s *site) path(name string) string {
 }
 
 // scan reads the files that have changed. The kernel has dated them by the real clock, so they get the simulated time.
+// Each new file must be documented.
 func (s *site) scan() {
 	files, now := make(map[string]file, len(s.files)), time.Now()
 	var walk func(dir string)
@@ -103,6 +104,11 @@ func (s *site) scan() {
 			files[key] = file{Object: o, decoded: s.decode(o.Content)}
 		}
 	})
+	for name, f := range files {
+		if _, isKnown := s.files[name]; !isKnown && !f.isDir() {
+			s.checkDocumented(name)
+		}
+	}
 	s.files = files
 }
 

@@ -132,6 +132,7 @@ func (s *site) requireRecovery(where string) {
 			s.fail("truth: the recovery from %s has a wrong %s", where, name)
 		}
 	}
+	s.checkAllDocumented(keyHolder)
 }
 
 func firstLine(text string) string {

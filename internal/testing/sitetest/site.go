@@ -22,6 +22,8 @@ import (
 type Product struct {
 	Run  func(args []string) (code int, printed string) // runs a command line in this process
 	Cron string                                         // the packaged cron file
+	// Formats is the text of docs/format.md, which must have a row for each file of the site.
+	Formats string
 	// Uneven: in a History, one copy retains its backups for longer than the others.
 	Uneven bool
 	Small  bool // the site has no bucket and no standby, so no copy outvotes another
@@ -78,6 +80,7 @@ type site struct {
 	policy     s3test.Interceptor
 	identities []age.Identity
 	jobs       []job
+	documented namePatterns
 	files      map[string]file
 	decoded    map[string]*decoded
 	trace      []string
@@ -103,6 +106,8 @@ func (p Product) newSite(t *testing.T) *site {
 	t.Cleanup(func() { os.RemoveAll(root) })
 	t.Setenv("ZODBREPL_SCRATCH", t.TempDir()) // drill -r would share the default with other test processes
 	s.readSchedule()
+	s.documented, err = readNamePatterns(p.Formats)
+	s.must(err)
 	return s
 }
 
