@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/hintfacts"
 )
 
 // The repository of a promoted host may have no entry of the chain that it applied as a standby. Its first full backup
@@ -46,9 +47,6 @@ var (
 	errEmpty   = errors.New("the copy has neither that epoch nor the promotion")
 )
 
-// toldAsked is the key in the hint for the day on which no copy that answered had the chain, and for these copies.
-const toldAsked = "asked-for-applied"
-
 // findApplied returns what Data.fs must be compared with, or nil.
 func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 	hint := &r.dir.Hint
@@ -70,10 +68,10 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 	// A copy that is gone for good must not cost each run its timeout.
 	others := r.openCopies(r.OtherCopies)
 	asked := fmt.Sprint(at.head.Epoch, r.now.UTC().Truncate(24*time.Hour).Unix(), r.targets(), others)
-	if hint.Told[toldAsked] == asked && !isWaiting && !r.Deep {
+	if hintfacts.FailedSearch(*hint) == asked && !isWaiting && !r.Deep {
 		return nil
 	}
-	hint.SetReason(toldAsked, "")
+	hintfacts.ClearFailedSearch(hint)
 	got := r.askForApplied(ctx, r.targets(), zero, answers{})
 	ofTargets := got
 	if got = r.askForApplied(ctx, others, zero, got); got.best != nil && got.best.isWhole {
@@ -86,7 +84,8 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 	}
 	switch best := got.best; {
 	case best != nil && (ofTargets.isFinal() || at.last == nil):
-		best.isProvisional, r.isComparisonOwed = !ofTargets.isFinal(), true
+		best.isProvisional = !ofTargets.isFinal()
+		r.isComparisonOwed = true
 		r.copies = append([]backend.Source{best.source}, slices.DeleteFunc(r.copies, func(s backend.Source) bool {
 			return s.String() == best.source.String()
 		})...)
@@ -95,15 +94,16 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 	case got.expired != nil || got.isFinal() && len(r.targets()) > 0:
 		r.endApplied()
 	default:
-		hint.SetReason(toldAsked, asked)
+		hintfacts.SetFailedSearch(hint, asked)
 	}
 	return nil
 }
 
 // endApplied ends the comparison in the hint. The end of its finding follows when the run has succeeded.
 func (r *run) endApplied() {
-	r.dir.Hint.UncomparedEpoch, r.isComparisonOwed = 0, false
-	r.dir.Hint.SetReason(toldAsked, "")
+	r.dir.Hint.UncomparedEpoch = 0
+	r.isComparisonOwed = false
+	hintfacts.ClearFailedSearch(&r.dir.Hint)
 }
 
 // recordWaiting retains the chain while a target is down. The shipment reports the outage.

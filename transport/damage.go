@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"slices"
-	"strconv"
 	"time"
 
 	"zodbrepl/incremental/finding"
@@ -11,6 +10,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/damagereport"
+	"zodbrepl/internal/repo/hintfacts"
 )
 
 // knownDamage returns the damage that a command has found in the target. No shipment repairs it: a
@@ -29,12 +29,6 @@ func (s *shipment) knownDamage(ctx context.Context) error {
 	}
 	return nil
 }
-
-// The keys under which the hint has what forwardDamage has recorded.
-const (
-	forwarded       = "forwarded damage"
-	forwardedCopies = "forwarded damage of copies"
-)
 
 // forwardDamage records in the target whether the database or another copy is known to be damaged, for a prune on
 // another host. Like a name, that must arrive before the full backup that lets a chain expire. The target is asked
@@ -55,20 +49,17 @@ func (s *shipment) forwardDamage(ctx context.Context) {
 	switch {
 	case unread != nil && summary != finding.DamagedObjects:
 		err = unread
-	case !isKnown || s.hint.Told[forwarded] != string(summary):
+	case !isKnown || hintfacts.ForwardedDamage(s.hint) != summary:
 		err = damagereport.Forward(ctx, s.target, finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}, summary)
 	}
 	if err == nil {
-		s.hint.SetReason(forwarded, string(summary))
+		hintfacts.SetForwardedDamage(&s.hint, summary)
 	}
 	kind := damagereport.Elsewhere(found, s.target)
-	state := ""
-	if kind != "" {
-		state = strconv.Itoa(head.Epoch)
-	}
-	if err == nil && (!isKnown || s.hint.Told[forwardedCopies] != state) {
+	copies := hintfacts.CopyDamage{IsDamaged: kind != "", Epoch: head.Epoch}
+	if err == nil && (!isKnown || !hintfacts.IsCopyDamageForwarded(s.hint, copies)) {
 		if err = damagereport.ForwardElsewhere(ctx, s.target, head.Epoch, kind); err == nil {
-			s.hint.SetReason(forwardedCopies, state)
+			hintfacts.SetCopyDamageForwarded(&s.hint, copies)
 		}
 	}
 	s.hint.WarnOf(s.Log, "forwarding damage", err, "cannot record in the target whether the database is damaged: a "+
@@ -111,7 +102,7 @@ func (s *shipment) collectDamage(ctx context.Context, id string) {
 	}
 	s.hint.WarnOf(s.Log, "collecting damage", err, "cannot record for prune whether the target is known to be damaged",
 		"target", s.where)
-	if !isDamaged && err == nil && s.hint.Told[forwarded] != "" { // it may have come from this target
+	if !isDamaged && err == nil && hintfacts.ForwardedDamage(s.hint) != "" { // it may have come from this target
 		s.isForwarded = false
 		s.forwardDamage(ctx)
 	}

@@ -6,12 +6,10 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/repo/hintfacts"
 )
 
-const (
-	proofLasts = 24 * time.Hour
-	provenAt   = "exclusive" // in the hint of the target
-)
+const proofLasts = 24 * time.Hour
 
 // renewProof tests the exclusive creation of a bucket again when the last test is old: an upgrade or a setting can end
 // it, as versioning does in Ceph 16. A test without a result stops no backup, and is repeated by the next shipment.
@@ -19,7 +17,7 @@ func (s *shipment) renewProof(ctx context.Context) error {
 	if !s.storesObjects() || backend.AbilitiesOf(s.target).Has(backend.IsArchive) {
 		return nil
 	}
-	last, _ := time.Parse(time.RFC3339, s.hint.Told[provenAt])
+	last := hintfacts.ExclusiveProvenAt(s.hint)
 	if time.Since(last).Abs() < proofLasts {
 		return nil
 	}
@@ -34,6 +32,6 @@ func (s *shipment) renewProof(ctx context.Context) error {
 			return nil
 		}
 	}
-	s.hint.SetReason(provenAt, time.Now().UTC().Format(time.RFC3339))
+	hintfacts.SetExclusiveProvenAt(&s.hint, time.Now())
 	return nil
 }

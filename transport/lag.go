@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/repo/patchstate"
 )
 
@@ -64,7 +65,7 @@ func (s *shipment) readStatuses(ctx context.Context) error {
 	isMaster := func(a repository.StandbyStatus) bool { // its status from when it was a standby
 		return a.Node == master.Node || a.Host == master.Host && a.Data == master.Path
 	}
-	patchstate.NoteReaders(&s.hint, patchstate.Obstacle(s.target, statuses, problems, isMaster))
+	hintfacts.SetPatchObstacle(&s.hint, patchstate.Obstacle(s.target, statuses, problems, isMaster))
 	for _, a := range statuses {
 		if isMaster(a) {
 			continue

@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/continuity"
@@ -16,8 +15,10 @@ func (s *shipment) origin(ctx context.Context, line history.Line, head history.R
 		s.hint.Warn(s.Log, "uncompared", head.Name.String(), "cannot determine whether Data.fs continues the last "+
 			"backup in the target", "target", s.where, "err", err, "next", fault.Next(err))
 	}
+	shipped := s.hint
+	shipped.Log = history.Hint{Head: s.sent}
 	o, err := continuity.Origin{Repository: s.Repository, Log: s.own, Line: line, Data: s.data, Target: s.target,
-		Hint: hints.Hint{Log: history.Hint{Head: s.sent}, Told: s.hint.Told}, Warn: warn}.Of(ctx, s.log, s.there)
+		Hint: shipped, Warn: warn}.Of(ctx, s.log, s.there)
 	if s.lacks == head.Next() || s.onlyNewest && o.Chain.Compare(head.Next()) > 0 {
 		o.Next = ""
 	}

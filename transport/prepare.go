@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"zodbrepl/incremental"
@@ -12,6 +11,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/timeout"
 )
 
@@ -95,29 +95,21 @@ func (o ContinueOptions) catchUp(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Shipments leave two notes for backups. Each is a hint: without it, the next shipment writes it again.
-const (
-	// sourceNote, in a target that is a plain directory, names the repository from which this host ships there.
-	sourceNote = "shipped-from"
-	// bridgeNote, in the repository, names a target that cannot continue the newest chain.
-	bridgeNote = "bridge"
-)
-
 // noteSource tells backups of this host that the target is no place for them. A target that is filled once may be
 // meant to become the repository, and so may one that gets the whole history.
 func (s *shipment) noteSource(ctx context.Context) {
 	isRegular := s.AfterBackup || !s.All && s.sent != history.Ref{}
-	about := s.from.Hint().Head.Zero().String() + s.data // the master of another epoch replaces the note
-	if !isRegular || s.data == "" || LocalDir(s.where) == "" || !s.isNew && s.hint.Told[sourceNote] == about {
+	epoch := s.from.Hint().Head.Epoch // the master of another epoch replaces the note
+	isNoted := !s.isNew && hintfacts.IsSourceNoted(s.hint, epoch, s.data)
+	if !isRegular || s.data == "" || LocalDir(s.where) == "" || isNoted {
 		return
 	}
 	if !hasBackedUp(ctx, s.Repository) { // it is itself a copy
 		return
 	}
-	note, err := json.Marshal(hints.Hint{Host: s.hint.Host,
-		Told: map[string]string{"repository": s.Repository.String(), "data": s.data, "target": LocalDir(s.where)}})
-	if err == nil && backend.WriteFile(ctx, s.target, "hints/"+sourceNote, note) == nil {
-		s.reported().IsNewReason(sourceNote, about)
+	note := hintfacts.Source{Repository: s.Repository.String(), Data: s.data, Target: LocalDir(s.where)}
+	if hintfacts.WriteSource(ctx, s.target, s.hint.Host, note) == nil {
+		hintfacts.SetSourceNoted(&s.hint, epoch, s.data)
 	}
 }
 
@@ -128,12 +120,12 @@ func (s *shipment) noteSource(ctx context.Context) {
 // source is the repository whose target the directory is by the configuration; "": only the note of a shipment counts.
 func RefuseTarget(ctx context.Context, dir backend.Dir, data string, source backend.Dir) error {
 	replace := fault.Text("change the configuration")
-	note := hints.Read(ctx, dir, sourceNote).Told
-	if note != nil && isSameDir(ctx, dir, backend.Dir(note["target"])) { // a copy of a target is none
-		if path, err := incremental.ResolveData(data); err == nil && note["data"] == history.Printable(path) {
-			source = backend.Dir(note["repository"])
+	note, isNoted := hintfacts.ReadSource(ctx, dir)
+	if isNoted && isSameDir(ctx, dir, backend.Dir(note.Target)) { // a copy of a target is none
+		if path, err := incremental.ResolveData(data); err == nil && note.Data == history.Printable(path) {
+			source = backend.Dir(note.Repository)
 			replace = fault.Stepf("take it out of any configured targets, then: rm %s",
-				fault.Quote(dir.Path("hints/"+sourceNote)))
+				fault.Quote(dir.Path(hintfacts.SourceFile)))
 		}
 	}
 	if source == "" {
@@ -156,12 +148,17 @@ func RefuseTarget(ctx context.Context, dir backend.Dir, data string, source back
 			fault.Run("backup", "-f", data, "-r", source, "--target", dir), replace)
 }
 
+// bridgeNote is the hint that names a target which cannot continue the newest chain. If it is lost, the next shipment
+// writes it again.
+const bridgeNote = "bridge"
+
 // askForFull makes Bridge ask for a full backup, and returns the error of the verdict.
 func (s *shipment) askForFull(ctx context.Context, v history.Verdict) error {
 	if s.data != "" {
 		note := hints.Read(ctx, s.Repository, bridgeNote)
-		note.Log, note.Seen = s.from.Hint(), time.Now().UTC()
-		note.Told = map[string]string{"target": TargetName(s.where)}
+		note.Log = s.from.Hint()
+		note.Seen = time.Now().UTC()
+		hintfacts.SetBridgeTarget(&note, TargetName(s.where))
 		remember(ctx, s.ShipOptions, bridgeNote, note)
 	}
 	return fault.New(continuity.ErrNeedsFull, "").Because(v.Error())
@@ -184,7 +181,8 @@ func Bridge(ctx context.Context, repo backend.Dir) incremental.DueFull {
 	case newest.Data.Chain.Compare(note.Log.Head.Name) > 0:
 		_ = repo.Remove(ctx, "hints/"+bridgeNote) // else the next run does
 	case own.Chain.Chain != newest.Data.Chain || time.Since(own.Chain.Tried).Abs() > bridgeAgain:
-		return incremental.DueFull{Reason: note.Told["target"] + " cannot continue the chain", Since: note.Seen}
+		reason := hintfacts.BridgeTarget(note) + " cannot continue the chain"
+		return incremental.DueFull{Reason: reason, Since: note.Seen}
 	}
 	return incremental.DueFull{}
 }

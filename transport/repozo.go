@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/hintfacts"
 )
 
 // warnOfUnlogged warns if the newest recovery point of a master's repository has no entry, so that no target gets it.
@@ -26,7 +27,7 @@ func warnOfUnlogged(ctx context.Context, o ShipOptions) (done func()) {
 	isNew := func(h *hints.Hint) bool {
 		fi, err := os.Stat(o.Repository.String())
 		return err == nil && !hints.Own(ctx, o.Repository).Tidy.Unchanged(o.Repository) &&
-			(*fault.Tracker)(&h.Told).IsNewReason("directory", fi.ModTime().UTC().String())
+			hintfacts.SetDirectoryTime(h, fi.ModTime())
 	}
 	if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
 		reportUnlogged(ctx, o)

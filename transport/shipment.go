@@ -15,11 +15,10 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/repo/legacy"
-	"zodbrepl/internal/repo/patchstate"
 	"zodbrepl/internal/sys/crashpoint"
 )
 
@@ -104,7 +103,7 @@ func (s *shipment) ship(ctx context.Context) error {
 			return err
 		}
 	}
-	patchstate.NoteWish(&s.hint, wantsPatches(s.where, s.Patches))
+	hintfacts.SetWantsPatches(&s.hint, wantsPatches(s.where, s.Patches))
 	s.hint.Unswept = recalled.Unswept || lock.Died()
 	// A host of the first release writes no entry when it is promoted. Only a listing of the log shows that.
 	if s.hint.Older || s.hint.Migrated && legacy.MayBeOvertaken(ctx, s.target, s.hint.Log.Head.Epoch) {
@@ -150,7 +149,7 @@ func (s *shipment) ship(ctx context.Context) error {
 }
 
 // reported returns the problems of the target that earlier runs have warned about.
-func (s *shipment) reported() *fault.Tracker { return (*fault.Tracker)(&s.hint.Told) }
+func (s *shipment) reported() *fault.Tracker { return hintfacts.Warnings(&s.hint) }
 
 // warnIf returns the level for a problem. Cron mails each warning, so a known problem is only information.
 func warnIf(isNew bool) slog.Level {
@@ -253,7 +252,7 @@ func (s *shipment) finish(ctx context.Context) error {
 	s.forwardDamage(ctx)
 	s.noteSource(ctx)
 	s.noteUsed(ctx)
-	s.reported().IsNewReason(continuity.OriginRefused, "")
+	hintfacts.ClearOtherHistory(&s.hint)
 	if err := s.extendLocks(ctx); err != nil {
 		return err
 	}

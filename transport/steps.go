@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/repo/legacy"
 )
 
@@ -167,9 +166,9 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 	switch v.Rule {
 	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
 		v.Err = s.fork(ctx)
-		s.reported().IsNewReason(continuity.OriginRefused, string(v.Rule))
+		hintfacts.SetOtherHistory(&s.hint, v.Rule)
 	case history.Incomparable:
-		s.reported().IsNewReason(continuity.OriginRefused, string(v.Rule))
+		hintfacts.SetOtherHistory(&s.hint, v.Rule)
 	case history.NeedsFull:
 		return true, s.askForFull(ctx, v)
 	}
@@ -192,8 +191,11 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 func (s *shipment) isSwapped(ctx context.Context) bool {
 	head := s.from.Line().At
 	there, err := s.log.Read(ctx, head.Name)
-	return err == nil && there.Ref() == head &&
-		hints.Read(ctx, s.Repository, sourceNote).Told["repository"] == s.target.String()
+	if err != nil || there.Ref() != head {
+		return false
+	}
+	note, _ := hintfacts.ReadSource(ctx, s.Repository)
+	return note.Repository == s.target.String()
 }
 
 // fork names the entry behind which the histories of the repository and of the target part.

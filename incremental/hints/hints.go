@@ -87,7 +87,9 @@ type Hint struct {
 	Delivered map[string]filestorage.TID `json:"delivered_tids,omitempty"`
 	// Tally counts the runs of an operation, in a hint of its own.
 	Tally Tally `json:"tally,omitzero"`
-	// Told has the reasons of the warnings that were given and may still hold, by what they are about. See Warn.
+	// Told has the reasons of the warnings that were given and may still hold, by what they are about: see Warn.
+	// Under other keys it has facts that later runs act on, such as whether the standbys of a target read patches.
+	// Package internal/repo/hintfacts defines those keys. Preserve the entries that you do not know.
 	Told map[string]string `json:"told,omitempty"`
 }
 
@@ -120,7 +122,8 @@ func levelOf(isNew bool) slog.Level {
 	return slog.LevelInfo
 }
 
-// SetReason records that a warning holds for a reason, or with "" that it does not.
+// SetReason sets an entry of Told without logging, or removes it if the reason is "". A change replaces the map, so an
+// earlier copy of the hint is unchanged.
 func (h *Hint) SetReason(about, reason string) {
 	(*fault.Tracker)(&h.Told).IsNewReason(about, reason)
 }

@@ -18,10 +18,8 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/hintfacts"
 )
-
-// OriginRefused is the topic in the hint about a target that was found to hold another history, until a shipment succeeds.
-const OriginRefused = "another history"
 
 // ErrNeedsFull is a kind of the error of a shipment with the verdict history.NeedsFull.
 var ErrNeedsFull = errors.New("a target needs a full backup")
@@ -111,7 +109,8 @@ func (s Origin) covers(ctx context.Context, target *history.Log, e history.Epoch
 func (s Origin) judge(ctx context.Context, newest history.Record) (Verdict, *Case, error) {
 	data, closer, err := filestorage.Open(s.Data)
 	c := Descent(data, s.Target, newest)
-	if c.IsAccepted = true; s.Hint.Told[OriginRefused] != "" {
+	c.IsAccepted = true
+	if hintfacts.HasOtherHistory(s.Hint) {
 		c.Refused = c.Newest
 	}
 	if err == nil {

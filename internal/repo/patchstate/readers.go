@@ -16,36 +16,19 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/nodename"
-)
-
-// The topics in the hint about a target.
-const (
-	wanted  = "patches"            // any text: it has opted in
-	readers = "readers of patches" // all, or the obstacle
-	all     = "all"
 )
 
 // recent is how long the hint about a target counts after its last shipment.
 const recent = 8 * 24 * time.Hour
-
-// NoteWish records in the hint about a target whether it has opted in.
-func NoteWish(h *hints.Hint, wants bool) {
-	if h.SetReason(wanted, ""); wants {
-		h.SetReason(wanted, "yes")
-	}
-}
-
-// NoteReaders records there the result of Obstacle, for a pack while the target is down, and for the master of a
-// cascade.
-func NoteReaders(h *hints.Hint, obstacle string) { h.SetReason(readers, cmp.Or(obstacle, all)) }
 
 // Remembered returns the targets to which this host has recently shipped a repository, and whether each has opted in.
 func Remembered(ctx context.Context, repo backend.Dir) map[string]bool {
 	targets := map[string]bool{}
 	for _, name := range hints.Targets(ctx, repo) {
 		if h := hints.OfTarget(ctx, repo, name); time.Since(h.Seen) < recent {
-			targets[name] = h.Told[wanted] != ""
+			targets[name] = hintfacts.WantsPatches(h)
 		}
 	}
 	return targets
@@ -89,11 +72,12 @@ func Recall(ctx context.Context, repo backend.Dir, target string, err error) str
 		fmt.Sprintf("the standbys of %s are not known: %s", target, fault.Line(err)))
 }
 
+// recalled returns the obstacle in the hint about a target, or unknown if no shipment has checked its standbys.
 func recalled(h hints.Hint, unknown string) string {
-	if h.Told[readers] == all {
-		return ""
+	if obstacle, isKnown := hintfacts.PatchObstacle(h); isKnown {
+		return obstacle
 	}
-	return cmp.Or(h.Told[readers], unknown)
+	return unknown
 }
 
 // relayed returns an obstacle that the relay of a cascade has noted. Hints that cannot be read make no standby known.

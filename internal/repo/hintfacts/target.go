@@ -1,0 +1,117 @@
+package hintfacts
+
+import (
+	"cmp"
+	"strconv"
+	"time"
+
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+)
+
+// The keys in the hint about a target, and their values.
+const (
+	keyWantsPatches = "patches"                    // "yes"
+	keyPatchReaders = "readers of patches"         // allReaders, or the obstacle
+	keyDamage       = "forwarded damage"           // a finding.Kind
+	keyCopyDamage   = "forwarded damage of copies" // an epoch
+	keyProvenAt     = "exclusive"                  // a time in RFC 3339
+	keyOtherHistory = "another history"            // a history.Rule
+	keySourceNoted  = "shipped-from"               // the first entry of an epoch, then the path of Data.fs
+)
+
+const allReaders = "all"
+
+// Warnings returns the tracker of the warnings in a hint, for a caller that logs them itself. It is not for facts.
+func Warnings(h *hints.Hint) *fault.Tracker { return (*fault.Tracker)(&h.Told) }
+
+// WantsPatches reports whether the target had opted in to patches at its last shipment.
+func WantsPatches(h hints.Hint) bool { return h.Told[keyWantsPatches] != "" }
+
+// SetWantsPatches records whether the target has opted in to patches.
+func SetWantsPatches(h *hints.Hint, wants bool) {
+	value := ""
+	if wants {
+		value = "yes"
+	}
+	h.SetReason(keyWantsPatches, value)
+}
+
+// PatchObstacle returns why a standby of the target may be unable to read a patch, or "" if all of them can. isKnown is
+// false if no shipment has recorded either.
+func PatchObstacle(h hints.Hint) (obstacle string, isKnown bool) {
+	value := h.Told[keyPatchReaders]
+	if value == allReaders {
+		return "", true
+	}
+	return value, value != ""
+}
+
+// SetPatchObstacle records why a standby of the target may be unable to read a patch, or with "" that all of them can.
+// A pack needs this while the target is down, and so does the master of a cascade.
+func SetPatchObstacle(h *hints.Hint, obstacle string) {
+	h.SetReason(keyPatchReaders, cmp.Or(obstacle, allReaders))
+}
+
+// ForwardedDamage returns the damage of the database that was last reported to the target, or "".
+func ForwardedDamage(h hints.Hint) finding.Kind { return finding.Kind(h.Told[keyDamage]) }
+
+// SetForwardedDamage records the damage of the database that was reported to the target; "" means none.
+func SetForwardedDamage(h *hints.Hint, kind finding.Kind) { h.SetReason(keyDamage, string(kind)) }
+
+// CopyDamage is a report to a target about the other copies. The epoch counts only if one of them is damaged.
+type CopyDamage struct {
+	IsDamaged bool
+	Epoch     int
+}
+
+func (d CopyDamage) value() string {
+	if !d.IsDamaged {
+		return ""
+	}
+	return strconv.Itoa(d.Epoch)
+}
+
+// IsCopyDamageForwarded reports whether d is the last report about other copies that the target got.
+func IsCopyDamageForwarded(h hints.Hint, d CopyDamage) bool {
+	return h.Told[keyCopyDamage] == d.value()
+}
+
+// SetCopyDamageForwarded records that the target got a report about other copies.
+func SetCopyDamageForwarded(h *hints.Hint, d CopyDamage) { h.SetReason(keyCopyDamage, d.value()) }
+
+// ExclusiveProvenAt returns when the exclusive creation of a bucket was last verified, or the zero time.
+func ExclusiveProvenAt(h hints.Hint) time.Time {
+	at, _ := time.Parse(time.RFC3339, h.Told[keyProvenAt])
+	return at
+}
+
+// SetExclusiveProvenAt records, to the second, when the exclusive creation of a bucket was verified.
+func SetExclusiveProvenAt(h *hints.Hint, at time.Time) {
+	h.SetReason(keyProvenAt, at.UTC().Format(time.RFC3339))
+}
+
+// HasOtherHistory reports whether a shipment has found another history in the target, and none has succeeded since.
+func HasOtherHistory(h hints.Hint) bool { return h.Told[keyOtherHistory] != "" }
+
+// SetOtherHistory records the rule by which a shipment has refused the history of the target.
+func SetOtherHistory(h *hints.Hint, rule history.Rule) { h.SetReason(keyOtherHistory, string(rule)) }
+
+// ClearOtherHistory records that the target has the history of the repository.
+func ClearOtherHistory(h *hints.Hint) { h.SetReason(keyOtherHistory, "") }
+
+// IsSourceNoted reports whether the target got its Source note in this epoch and for this Data.fs.
+func IsSourceNoted(h hints.Hint, epoch int, data string) bool {
+	return h.Told[keySourceNoted] == sourceNotedValue(epoch, data)
+}
+
+// SetSourceNoted records that the target got its Source note in this epoch and for this Data.fs.
+func SetSourceNoted(h *hints.Hint, epoch int, data string) {
+	h.SetReason(keySourceNoted, sourceNotedValue(epoch, data))
+}
+
+func sourceNotedValue(epoch int, data string) string {
+	return history.Name{Epoch: epoch}.String() + data
+}
