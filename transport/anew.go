@@ -60,8 +60,13 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 	if err := backend.ProveExclusive(ctx, s.target); err != nil {
 		return err
 	}
-	s.Anew, s.isBegunAnew, s.hint.Log, s.before = false, true, history.Hint{}, history.Ref{}
-	s.hint.EarlierBlobs, s.hint.Names, s.namesSent = "", "", false
+	s.Anew = false
+	s.isBegunAnew = true
+	s.before = history.Ref{}
+	s.hint.Log = history.Hint{}
+	s.hint.EarlierBlobs = ""
+	s.names.forget(&s.hint)
+
 	dir, err := s.quarantineDir(ctx)
 	if err != nil {
 		return err
@@ -99,12 +104,7 @@ func (s *shipment) checkAnew() error {
 		return orNewTarget(fault.New(errors.ErrUnsupported, "an encrypted target cannot start a new history").
 			Keeping("its files are unchanged"))
 	}
-	return s.checkQuarantine()
-}
-
-// checkQuarantine refuses a target that cannot rename. Nothing is removed instead: it may be the only copy.
-func (s *shipment) checkQuarantine() error {
-	return orNewTarget(backend.Require(s.target, backend.CanRename, "quarantine"))
+	return s.route().checkQuarantine()
 }
 
 // orNewTarget gives the error of a target that is missing an ability its next step.

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"iter"
 	"path"
+	"slices"
 	"sync/atomic"
 
 	"zodbrepl/incremental/blob"
@@ -14,30 +15,58 @@ import (
 	"zodbrepl/internal/fault"
 )
 
+// blobSender copies blobs to a target. After sendEarly, a goroutine owns sent and earlyErr until awaitEarly returns.
+type blobSender struct {
+	route    route
+	progress *progressMeter
+
+	sent     int64               // bytes
+	early    func() history.Name // see awaitEarly; nil before sendEarly
+	earlyErr error               // why the target has not stored the early blobs
+}
+
 // sendEarly begins to send the blobs of the newest full, with which a new target begins. They take longest and need
 // no log: so they need not wait until there is one.
-func (s *shipment) sendEarly(ctx context.Context) {
-	s.early()
-	full, err := s.own.Read(ctx, s.from.Chain)
+func (bs *blobSender) sendEarly(ctx context.Context, own *history.Log, chain history.Name) {
+	bs.awaitEarly()
+	full, err := own.Read(ctx, chain)
 	if err == nil {
 		_, err = repository.IncrementOf(full)
 	}
 	if err != nil { // the judge leads to the reason
 		return
 	}
-	s.early = inBackground(func() history.Name {
-		if err := s.sendBlobs(ctx, []history.Record{full}); err == nil {
+	bs.early = inBackground(func() history.Name {
+		if err := bs.sendBlobs(ctx, []history.Record{full}); err == nil {
 			return full.Name
 		} else if !errors.Is(err, errUnsendable) { // a second try would skip the blobs that are there, durable or not
-			s.earlyErr = err
+			bs.earlyErr = err
 		}
 		return history.Name{}
 	})
 }
 
+// awaitEarly waits for the blobs of sendEarly, and returns the full backup that lists them if all have arrived.
+func (bs *blobSender) awaitEarly() history.Name {
+	if bs.early == nil {
+		return history.Name{}
+	}
+	return bs.early()
+}
+
+// sendBatch sends the blobs of a batch, except those that sendEarly has sent.
+func (bs *blobSender) sendBatch(ctx context.Context, batch []history.Record) error {
+	early := bs.awaitEarly()
+	if bs.earlyErr != nil {
+		return bs.earlyErr
+	}
+	rest := slices.DeleteFunc(slices.Clone(batch), func(r history.Record) bool { return r.Name == early })
+	return bs.sendBlobs(ctx, rest)
+}
+
 // sendBlobs sends the blobs that the increments of a batch list, before any of the lists gets its name. A run that
 // dies leaves whole blobs, which the next one finds, and unfinished files, which it writes anew or resumes.
-func (s *shipment) sendBlobs(ctx context.Context, batch []history.Record) error {
+func (bs *blobSender) sendBlobs(ctx context.Context, batch []history.Record) error {
 	var lists []repository.Increment
 	count, size := int64(0), int64(0)
 	for _, r := range batch {
@@ -52,17 +81,17 @@ func (s *shipment) sendBlobs(ctx context.Context, batch []history.Record) error 
 	if len(lists) == 0 {
 		return nil
 	}
-	there, err := s.blobsThere(ctx, batch[0])
+	there, err := bs.blobsThere(ctx, batch[0])
 	if err != nil {
 		return err
 	}
 	var done atomic.Int64
 	what := fault.Count(count, "blob")
-	err = s.target.PutBlobs(ctx, blob.InStore(blob.Without(repository.AllBlobs(ctx, s.Repository, lists), there)),
-		s.Repository, func(bytes int64) {
-			s.report(what, min(done.Add(bytes), size), size)
-		})
-	s.res.BlobBytes += done.Load()
+	missing := blob.InStore(blob.Without(repository.AllBlobs(ctx, bs.route.repo, lists), there))
+	err = bs.route.target.PutBlobs(ctx, missing, bs.route.repo, func(bytes int64) {
+		bs.progress.report(what, min(done.Add(bytes), size), size)
+	})
+	bs.sent += done.Load()
 	if fault.IsUnusable(err) {
 		err = fault.New(errUnsendable, "").Because(err)
 	}
@@ -71,19 +100,19 @@ func (s *shipment) sendBlobs(ctx context.Context, batch []history.Record) error 
 
 // blobsThere returns what the target has of the blobs that a full lists. Those may be all of a site: so its store is
 // listed, and not asked for each of them. What it has lost, or has with another size, it gets again.
-func (s *shipment) blobsThere(ctx context.Context, r history.Record) (iter.Seq2[blob.Blob, error], error) {
+func (bs *blobSender) blobsThere(ctx context.Context, r history.Record) (iter.Seq2[blob.Blob, error], error) {
 	if r.Kind != history.Full || r.Data.Blobs == nil {
 		return blob.Each(nil), nil
 	}
-	if _, err := s.target.List(ctx, path.Dir(blob.Store.Temp())); errors.Is(err, fs.ErrNotExist) {
+	if _, err := bs.route.target.List(ctx, path.Dir(blob.Store.Temp())); errors.Is(err, fs.ErrNotExist) {
 		return blob.Each(nil), nil // one question, and not one for each directory of a new store
 	}
 	inc, err := repository.IncrementOf(r)
 	if err != nil {
 		return nil, err
 	}
-	list := blob.InStore(repository.Blobs(ctx, s.Repository, inc))
-	lacking, _, err := repository.FindLackingBlobs(ctx, s.target, nil, list, int(r.Data.Blobs.Count),
+	list := blob.InStore(repository.Blobs(ctx, bs.route.repo, inc))
+	lacking, _, err := repository.FindLackingBlobs(ctx, bs.route.target, nil, list, int(r.Data.Blobs.Count),
 		func(blob.ID, error) {})
 	if err != nil {
 		return nil, err

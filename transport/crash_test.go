@@ -103,7 +103,7 @@ func TestTheWholeHistoryHasTheChainsOfRepozo(t *testing.T) {
 func usable(t *testing.T, dir string) {
 	t.Helper()
 	for _, inc := range increments(t, backend.Dir(dir)) {
-		for _, f := range (&shipment{}).filesOf(*inc.Entry) {
+		for _, f := range (&uploader{}).filesOf(*inc.Entry) {
 			require.NoError(t, f.check(t.Context(), backend.Dir(dir)), "an entry is there before its data")
 		}
 	}

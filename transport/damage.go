@@ -13,97 +13,111 @@ import (
 	"zodbrepl/internal/repo/hintfacts"
 )
 
+// damageReporter exchanges reports of damage between the repository and a target, so that no prune removes the last
+// good copy.
+type damageReporter struct {
+	route    route
+	own      *history.Log // of the repository
+	id       string       // of the target, in the names of files
+	findings bool         // see ShipOptions.Findings
+
+	isForwarded bool // by this run
+}
+
 // knownDamage returns the damage that a command has found in the target. No shipment repairs it: a
 // file is sent only once.
-func (s *shipment) knownDamage(ctx context.Context) error {
-	record := finding.Open(ctx, "", s.target)
+func (d *damageReporter) knownDamage(ctx context.Context, hint *hints.Hint) error {
+	record := finding.Open(ctx, "", d.route.target)
 	if f, ok := record.Get(finding.DamagedRepository); ok {
-		return fault.New(fault.Corrupt, "the target %s is damaged: %s", s.where, f.Problem).
+		return fault.New(fault.Corrupt, "the target %s is damaged: %s", d.route.where, f.Problem).
 			Keeping("the new increments were sent").
-			Remedy("%s", fault.Run("repair", "-r", s.where, "--from", s.Repository))
+			Remedy("%s", fault.Run("repair", "-r", d.route.where, "--from", d.route.repo))
 	}
 	if err := record.Err(); err != nil {
-		s.Log.Warn("cannot determine whether the target is known to be damaged", "target", s.where, "err", err)
+		d.route.logger.Warn("cannot determine whether the target is known to be damaged",
+			"target", d.route.where, "err", err)
 	} else {
-		s.hint.Sound = s.storesObjects()
+		hint.Sound = d.route.storesObjects()
 	}
 	return nil
 }
 
-// forwardDamage records in the target whether the database or another copy is known to be damaged, for a prune on
+// forward records in the target whether the database or another copy is known to be damaged, for a prune on
 // another host. Like a name, that must arrive before the full backup that lets a chain expire. The target is asked
-// only after a change, or if the hint is lost. A failure does not hold back the increments.
-func (s *shipment) forwardDamage(ctx context.Context) {
-	if s.isForwarded {
+// only after a change, or if the hint is lost. A failure does not hold back the increments. newest is the last entry
+// of the repository.
+func (d *damageReporter) forward(ctx context.Context, hint *hints.Hint, newest history.Name, state targetState) {
+	if d.isForwarded {
 		return
 	}
-	s.isForwarded = true
-	head, err := s.own.Read(ctx, s.from.Line().At.Name)
+	d.isForwarded = true
+	head, err := d.own.Read(ctx, newest)
 	if err != nil {
 		return // the shipment reports it
 	}
-	found, unread := damagereport.Site{Repository: s.Repository, Newest: head.Entry}.Find(ctx)
-	found = s.dropEcho(ctx, head, found)
+	found, unread := damagereport.Site{Repository: d.route.repo, Newest: head.Entry}.Find(ctx)
+	found = d.dropEcho(ctx, head, found)
 	summary := damagereport.Summary(found)
-	isKnown := s.sent != (history.Ref{}) || summary == "" && (s.isNew || s.before.Number == 0)
+	isKnown := state.isKnown || summary == "" && state.wasFresh
 	switch {
 	case unread != nil && summary != finding.DamagedObjects:
 		err = unread
-	case !isKnown || hintfacts.ForwardedDamage(s.hint) != summary:
-		err = damagereport.Forward(ctx, s.target, finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}, summary)
+	case !isKnown || hintfacts.ForwardedDamage(*hint) != summary:
+		master := finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}
+		err = damagereport.Forward(ctx, d.route.target, master, summary)
 	}
 	if err == nil {
-		hintfacts.SetForwardedDamage(&s.hint, summary)
+		hintfacts.SetForwardedDamage(hint, summary)
 	}
-	kind := damagereport.Elsewhere(found, s.target)
+	kind := damagereport.Elsewhere(found, d.route.target)
 	copies := hintfacts.CopyDamage{IsDamaged: kind != "", Epoch: head.Epoch}
-	if err == nil && (!isKnown || !hintfacts.IsCopyDamageForwarded(s.hint, copies)) {
-		if err = damagereport.ForwardElsewhere(ctx, s.target, head.Epoch, kind); err == nil {
-			hintfacts.SetCopyDamageForwarded(&s.hint, copies)
+	if err == nil && (!isKnown || !hintfacts.IsCopyDamageForwarded(*hint, copies)) {
+		if err = damagereport.ForwardElsewhere(ctx, d.route.target, head.Epoch, kind); err == nil {
+			hintfacts.SetCopyDamageForwarded(hint, copies)
 		}
 	}
-	s.hint.WarnOf(s.Log, "forwarding damage", err, "cannot record in the target whether the database is damaged: a "+
-		"prune on another host may remove the last good copy", "target", s.where)
+	hint.WarnOf(d.route.logger, "forwarding damage", err, "cannot record in the target whether the database is "+
+		"damaged: a prune on another host may remove the last good copy", "target", d.route.where)
 }
 
 // dropEcho removes the report about a source from the repository into which this host backs up. It has come with a
 // refill from a target, and no later shipment would clear it.
-func (s *shipment) dropEcho(ctx context.Context, head history.Record, found []finding.Finding) []finding.Finding {
+func (d *damageReporter) dropEcho(ctx context.Context, head history.Record, found []finding.Finding) []finding.Finding {
 	isEcho := func(f finding.Finding) bool { return f.Kind == damagereport.DamagedElsewhere }
 	if !slices.ContainsFunc(found, isEcho) {
 		return found
 	}
-	own := hints.Own(ctx, s.Repository)
+	own := hints.Own(ctx, d.route.repo)
 	if own.Log.Head != head.Ref() || history.Printable(own.Host) != head.Host ||
-		damagereport.ForwardElsewhere(ctx, s.Repository, head.Epoch, "") != nil {
+		damagereport.ForwardElsewhere(ctx, d.route.repo, head.Epoch, "") != nil {
 		return found
 	}
 	return slices.DeleteFunc(found, isEcho)
 }
 
-// collectDamage records in the repository what the target knows of damage, for a prune that does not connect to it.
+// collect records in the repository what the target knows of damage, for a prune that does not connect to it.
 // That takes several listings, so a shipment after a backup of a sound site does it only now and then.
-func (s *shipment) collectDamage(ctx context.Context, id string) {
-	isDue := s.Findings || time.Since(s.hint.Undamaged).Abs() >= seenEvery
-	if s.storesObjects() {
-		isDue = !s.isQuiet || s.hint.Undamaged.IsZero()
+func (d *damageReporter) collect(ctx context.Context, hint *hints.Hint, newest history.Name, state targetState) {
+	isDue := d.findings || time.Since(hint.Undamaged).Abs() >= seenEvery
+	if d.route.storesObjects() {
+		isDue = !state.isQuiet || hint.Undamaged.IsZero()
 	}
-	if !isDue && !s.dat.full {
+	if !isDue && !state.hasNewChain {
 		return
 	}
-	isDamaged, err := damagereport.Collect(ctx, s.Repository, s.target, id, s.from.Line().At.Epoch)
+	isDamaged, err := damagereport.Collect(ctx, d.route.repo, d.route.target, d.id, newest.Epoch)
 	if isDamaged || err != nil {
-		s.hint.Undamaged = time.Time{}
-	} else if time.Since(s.hint.Undamaged).Abs() >= seenEvery {
-		s.hint.Undamaged = time.Now().UTC().Truncate(time.Second)
+		hint.Undamaged = time.Time{}
+	} else if time.Since(hint.Undamaged).Abs() >= seenEvery {
+		hint.Undamaged = time.Now().UTC().Truncate(time.Second)
 	}
 	if ctx.Err() != nil {
 		return
 	}
-	s.hint.WarnOf(s.Log, "collecting damage", err, "cannot record for prune whether the target is known to be damaged",
-		"target", s.where)
-	if !isDamaged && err == nil && hintfacts.ForwardedDamage(s.hint) != "" { // it may have come from this target
-		s.isForwarded = false
-		s.forwardDamage(ctx)
+	hint.WarnOf(d.route.logger, "collecting damage", err,
+		"cannot record for prune whether the target is known to be damaged", "target", d.route.where)
+	if !isDamaged && err == nil && hintfacts.ForwardedDamage(*hint) != "" { // it may have come from this target
+		d.isForwarded = false
+		d.forward(ctx, hint, newest, state)
 	}
 }

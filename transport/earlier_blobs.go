@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -21,36 +22,38 @@ import (
 // sendEarlierBlobs sends the blobs that the repository got only after their chain had ended, as far as the target has
 // that chain. It reads all lists, so it runs only at the first contact and when the repository's mark has changed. The
 // target gets the mark last, for its own shipments. A run that dies has not recorded the mark, and is repeated.
-func (s *shipment) sendEarlierBlobs(ctx context.Context) error {
-	mark, err := repository.EarlierBlobsMark(ctx, s.Repository)
+func (bs *blobSender) sendEarlierBlobs(ctx context.Context, hint *hints.Hint, targetLog *history.Log,
+	state targetState) error {
+	mark, err := repository.EarlierBlobsMark(ctx, bs.route.repo)
 	if err != nil {
 		return err
 	}
 	seen := hashOf(mark) // never "", which is the hint of a target that was not looked at
-	if seen == s.hint.EarlierBlobs && s.sent != (history.Ref{}) {
+	if seen == hint.EarlierBlobs && state.isKnown {
 		return nil
 	}
-	incs, err := s.withUnstoredBlobs(ctx)
+	incs, err := bs.withUnstoredBlobs(ctx, targetLog)
 	if err == nil && len(incs) > 0 {
-		err = s.sendUnstored(ctx, incs)
+		err = bs.sendUnstored(ctx, incs)
 		if err == nil && mark != "" {
-			err = repository.MarkEarlierBlobs(ctx, s.target, mark)
+			err = repository.MarkEarlierBlobs(ctx, bs.route.target, mark)
 		}
 	}
 	if err != nil {
 		return fault.New(nil, "copying the blobs of earlier chains").Because(err).
 			Keeping("all increments were shipped")
 	}
-	s.hint.EarlierBlobs = seen
+	hint.EarlierBlobs = seen
 	return nil
 }
 
 // withUnstoredBlobs returns the increments of the target whose lists have blobs without a content.
-func (s *shipment) withUnstoredBlobs(ctx context.Context) (incs []repository.Increment, err error) {
-	if _, err := s.Repository.List(ctx, path.Dir(blob.Store.Temp())); errors.Is(err, fs.ErrNotExist) {
+func (bs *blobSender) withUnstoredBlobs(ctx context.Context,
+	targetLog *history.Log) (incs []repository.Increment, err error) {
+	if _, err := bs.route.repo.List(ctx, path.Dir(blob.Store.Temp())); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
-	repo, err := repository.Open(ctx, s.Repository)
+	repo, err := repository.Open(ctx, bs.route.repo)
 	if err != nil {
 		return nil, err
 	}
@@ -60,10 +63,10 @@ func (s *shipment) withUnstoredBlobs(ctx context.Context) (incs []repository.Inc
 	}
 	for _, inc := range past.Increments {
 		some := false
-		for b, err := range repository.Blobs(ctx, s.Repository, inc) {
+		for b, err := range repository.Blobs(ctx, bs.route.repo, inc) {
 			if fault.IsUnusable(err) { // pruned, or for verify to report
-				s.Log.Info("a blob list cannot be read: its earlier blobs are not shipped", "target", s.where,
-					"err", err)
+				bs.route.logger.Info("a blob list cannot be read: its earlier blobs are not shipped",
+					"target", bs.route.where, "err", err)
 				some = false
 				break
 			}
@@ -79,7 +82,7 @@ func (s *shipment) withUnstoredBlobs(ctx context.Context) (incs []repository.Inc
 	if len(incs) == 0 {
 		return nil, nil
 	}
-	there, err := s.log.Listing(ctx)
+	there, err := targetLog.Listing(ctx)
 	return slices.DeleteFunc(incs, func(inc repository.Increment) bool {
 		_, has := slices.BinarySearchFunc(there.Entries, inc.Entry.Name, history.Name.Compare)
 		return !has || there.Removed(inc.Entry.Name)
@@ -87,28 +90,28 @@ func (s *shipment) withUnstoredBlobs(ctx context.Context) (incs []repository.Inc
 }
 
 // sendUnstored sends those blobs of the increments that the repository has and the target does not.
-func (s *shipment) sendUnstored(ctx context.Context, incs []repository.Increment) error {
+func (bs *blobSender) sendUnstored(ctx context.Context, incs []repository.Increment) error {
 	n := int64(0)
 	for _, inc := range incs {
 		count, _ := inc.BlobCount()
 		n += count
 	}
-	listed := repository.AllBlobs(ctx, s.Repository, incs)
-	lacking, _, err := repository.FindLackingBlobs(ctx, s.target, nil, blob.Without(listed, blob.InStore(listed)),
-		int(n), func(blob.ID, error) {})
+	listed := repository.AllBlobs(ctx, bs.route.repo, incs)
+	unstored := blob.Without(listed, blob.InStore(listed))
+	lacking, _, err := repository.FindLackingBlobs(ctx, bs.route.target, nil, unstored, int(n), func(blob.ID, error) {})
 	if err != nil {
 		return err
 	}
 	var sent atomic.Int64
-	err = s.target.PutBlobs(ctx, s.measured(ctx, lacking), s.Repository, func(bytes int64) { sent.Add(bytes) })
-	s.res.BlobBytes += sent.Load()
+	err = bs.route.target.PutBlobs(ctx, bs.measured(ctx, lacking), bs.route.repo, func(bytes int64) { sent.Add(bytes) })
+	bs.sent += sent.Load()
 	return err
 }
 
 // measured yields those blobs that the repository has, with the size and the hash of their files.
-func (s *shipment) measured(ctx context.Context, blobs iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
+func (bs *blobSender) measured(ctx context.Context, blobs iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
 	measure := func(id blob.ID) (b blob.Blob, err error) {
-		f, err := blob.In(s.Repository).OpenBlob(ctx, id)
+		f, err := blob.In(bs.route.repo).OpenBlob(ctx, id)
 		if err != nil {
 			return b, err
 		}

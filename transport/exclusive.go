@@ -14,7 +14,7 @@ const proofLasts = 24 * time.Hour
 // renewProof tests the exclusive creation of a bucket again when the last test is old: an upgrade or a setting can end
 // it, as versioning does in Ceph 16. A test without a result stops no backup, and is repeated by the next shipment.
 func (s *shipment) renewProof(ctx context.Context) error {
-	if !s.storesObjects() || backend.AbilitiesOf(s.target).Has(backend.IsArchive) {
+	if !s.route().storesObjects() || backend.AbilitiesOf(s.target).Has(backend.IsArchive) {
 		return nil
 	}
 	last := hintfacts.ExclusiveProvenAt(s.hint)

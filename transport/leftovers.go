@@ -9,49 +9,52 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/durable"
 )
 
 // staleAfter is the age after which no process uses a temporary file of another host.
 const staleAfter = 7 * 24 * time.Hour
 
-// source returns the part of a temporary name on a target that names this repository of this host. No two hosts write
-// to one temporary file, and the next run resumes what this one leaves.
-func (s *shipment) source() string { return hashOf(s.host + ":" + s.Repository.String()) }
+// sweeper removes abandoned temporary files from a target.
+type sweeper struct {
+	route route
+}
 
 // sweep removes the temporary files on the target that no run will resume: those of this repository, as everything
 // was sent, and those of others that were last written long ago. It lists the target, so it runs only at the first
 // contact, after a full, and after a run that died, and not if the target was empty. Its failure is logged; the next
 // run sweeps again.
-func (s *shipment) sweep(ctx context.Context) {
-	if s.storesObjects() { // it has no temporary files
-		s.hint.Unswept = false
+func (w sweeper) sweep(ctx context.Context, hint *hints.Hint) {
+	if w.route.storesObjects() { // it has no temporary files
+		hint.Unswept = false
 		return
 	}
 	for _, dir := range []string{"", history.Dir} {
-		entries, err := s.target.List(ctx, dir)
+		entries, err := w.route.target.List(ctx, dir)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err == nil {
-			err = s.removeDead(ctx, dir, entries)
+			err = w.removeDead(ctx, dir, entries)
 		}
 		if err != nil {
-			isNew := s.reported().IsNew("sweep", fault.IdentityOf(err))
-			s.Log.Log(ctx, warnIf(isNew), "temporary files on the target could not be removed: give this "+
-				"account permission to remove them, or remove them yourself", "target", s.where, "err", err)
-			s.hint.Unswept = true
+			isNew := hintfacts.Warnings(hint).IsNew("sweep", fault.IdentityOf(err))
+			w.route.logger.Log(ctx, warnIf(isNew), "temporary files on the target could not be removed: give this "+
+				"account permission to remove them, or remove them yourself", "target", w.route.where, "err", err)
+			hint.Unswept = true
 			return
 		}
 	}
-	s.reported().IsNew("sweep", fault.Identity{})
-	s.hint.Unswept = false
+	hintfacts.Warnings(hint).IsNew("sweep", fault.Identity{})
+	hint.Unswept = false
 }
 
-func (s *shipment) removeDead(ctx context.Context, dir string, entries []fs.DirEntry) error {
+func (w sweeper) removeDead(ctx context.Context, dir string, entries []fs.DirEntry) error {
 	files := make(map[string]time.Time)
 	var newest time.Time // by the target's clock
 	for _, e := range entries {
@@ -65,7 +68,7 @@ func (s *shipment) removeDead(ctx context.Context, dir string, entries []fs.DirE
 		files[e.Name()] = fi.ModTime()
 	}
 	for name, written := range files {
-		ours := strings.HasSuffix(name, "."+s.source()+durable.TempSuffix)
+		ours := strings.HasSuffix(name, "."+w.route.source()+durable.TempSuffix)
 		age := newest.Sub(written)
 		old := strings.HasSuffix(name, durable.TempSuffix) && age > staleAfter &&
 			(dir == history.Dir || repository.StampOf(name) != "")
@@ -73,10 +76,11 @@ func (s *shipment) removeDead(ctx context.Context, dir string, entries []fs.DirE
 			continue // perhaps of another host that is shipping
 		}
 		name = path.Join(dir, name)
-		if err := s.target.Remove(ctx, name); err != nil {
+		if err := w.route.target.Remove(ctx, name); err != nil {
 			return err
 		}
-		s.Log.Info("a temporary file that no run will resume was removed", "target", s.where, "file", name)
+		w.route.logger.Info("a temporary file that no run will resume was removed",
+			"target", w.route.where, "file", name)
 	}
 	return nil
 }

@@ -27,9 +27,10 @@ const (
 
 // locks keeps the promise of lock=. A new object has a lock with some slack. Before the slack of the oldest one is
 // used up, a pass extends the locks of all files that are still needed. A crash leaves some longer locks, and a hint
-// from which the next run continues. Without the hint, the pass is repeated.
+// from which the next run continues. Without the hint, the pass is repeated. For a target without lock= the pointer is
+// nil, and prove and extendLocks do nothing.
 type locks struct {
-	*shipment
+	route  route
 	bucket *s3.Bucket
 	name   string // of the hint
 	stored hints.Hint
@@ -37,32 +38,46 @@ type locks struct {
 	hidden hints.HiddenFiles
 }
 
-// openLocks sets s.locks if the storage under the target has lock=. It refuses a view of the past.
-func (s *shipment) openLocks(ctx context.Context, storage backend.Place, id string) error {
+// lockedRun describes the shipment after which locks are extended.
+type lockedRun struct {
+	before, head history.Ref  // the last entry of the target when the run began, and now
+	chain        history.Name // the newest chain of the repository
+	isNew        bool         // the target was empty when the run began
+	hasResumed   bool         // the run has used bytes that an earlier run had left
+	isLive       bool         // a live backup ships again soon
+	findings     bool         // see ShipOptions.Findings
+}
+
+// openLocks returns nil unless the storage under the target has lock=. It refuses a view of the past.
+func openLocks(ctx context.Context, r route, storage backend.Place, id string) (*locks, error) {
 	if backend.AbilitiesOf(storage).Has(backend.IsPast) {
-		return fault.New(fault.Usage, "as-of= is a read-only view, and cannot be a target").
+		return nil, fault.New(fault.Usage, "as-of= is a read-only view, and cannot be a target").
 			Keeping("nothing was sent").
 			Remedy("remove as-of= from the URL; after a break-in, ship to a new prefix")
 	}
 	bucket, ok := storage.(*s3.Bucket)
 	if !ok {
-		return nil
+		return nil, nil
 	}
-	stored := hints.Read(ctx, s.Repository, hints.LocksPrefix+id)
-	l := &locks{s, bucket, hints.LocksPrefix + id, stored, stored.Locks, stored.Hidden}
+	name := hints.LocksPrefix + id
+	stored := hints.Read(ctx, r.repo, name)
+	l := &locks{route: r, bucket: bucket, name: name, stored: stored, Locks: stored.Locks, hidden: stored.Hidden}
 	if bucket.Lock() != 0 {
-		s.locks, l.Target = l, TargetName(s.where)
-	} else if l.Days != 0 {
-		s.Log.Warn("the URL no longer has lock=: new files are not locked, and no lock is extended", "target", s.where)
-		l.Locks, l.hidden = hints.Locks{}, hints.HiddenFiles{}
+		l.Target = TargetName(r.where)
+		return l, nil
+	}
+	if l.Days != 0 {
+		r.logger.Warn("the URL no longer has lock=: new files are not locked, and no lock is extended",
+			"target", r.where)
+		l.Locks = hints.Locks{}
+		l.hidden = hints.HiddenFiles{}
 		l.save(ctx)
 	}
-	return nil
+	return nil, nil
 }
 
-// proveLocks refuses a target that does not lock, when it is new or lock= has changed.
-func (s *shipment) proveLocks(ctx context.Context, isNew bool) error {
-	l := s.locks
+// prove refuses a target that does not lock, when it is new or lock= has changed. chain is its newest chain.
+func (l *locks) prove(ctx context.Context, chain history.Name, isNew bool) error {
 	if l == nil || !isNew && l.Days == l.bucket.Lock().Days() {
 		return nil
 	}
@@ -70,28 +85,29 @@ func (s *shipment) proveLocks(ctx context.Context, isNew bool) error {
 		return err
 	}
 	if isNew || l.Days == 0 {
-		l.Chain, l.hidden = s.there.Chain, hints.HiddenFiles{}
+		l.Chain = chain
+		l.hidden = hints.HiddenFiles{}
 	}
 	l.Locks = hints.Locks{Target: l.Target, Days: l.bucket.Lock().Days(), Chain: l.Chain}
 	l.save(ctx)
 	return nil
 }
 
-// extendLocks follows the increments of a run. A failed extension is reported as known damage is: the target has all
-// increments, so nothing that waits for them is held back.
-func (s *shipment) extendLocks(ctx context.Context) error {
-	if err := s.proveLocks(ctx, false); err != nil || s.locks == nil {
-		return err
+// extendLocks follows the increments of a run, and prove. A failed extension is reported as known damage is, by a
+// warning or as failure: the target has all increments, so nothing that waits for them is held back.
+func (l *locks) extendLocks(ctx context.Context, hint *hints.Hint, run lockedRun) (failure, err error) {
+	if l == nil {
+		return nil, nil
 	}
-	l := s.locks
 	defer l.save(context.WithoutCancel(ctx))
 	at, err := l.bucket.Activity()
 	if err == nil {
-		doubt := l.awaitHealing(ctx)
-		err = cmp.Or(l.extend(ctx, at), doubt)
+		doubt := l.awaitHealing(ctx, run.findings)
+		err = l.extend(ctx, at, run)
+		err = cmp.Or(err, doubt)
 	}
 	if err == nil && !l.hidden.Seen.IsZero() {
-		return ctx.Err() // the failure holds
+		return nil, ctx.Err() // the failure holds
 	}
 	if err == nil {
 		l.Failure = ""
@@ -100,67 +116,75 @@ func (s *shipment) extendLocks(ctx context.Context) error {
 	}
 	switch {
 	case err == nil || ctx.Err() != nil:
-		s.hint.SetReason("locks", "")
-	case s.Findings:
-		s.damage = fault.New(nil, "not all object locks in %s were extended", s.where).Because(err).
+		hint.SetReason("locks", "")
+	case run.findings:
+		failure = fault.New(nil, "not all object locks in %s were extended", l.route.where).Because(err).
 			Keeping("all increments were shipped")
 	default:
-		s.hint.Warn(s.Log, "locks", at.Now.Format(time.DateOnly),
+		hint.Warn(l.route.logger, "locks", at.Now.Format(time.DateOnly),
 			"not all object locks were extended; all increments were shipped",
-			"target", s.where, "err", err, "next", fault.Next(err))
+			"target", l.route.where, "err", err, "next", fault.Next(err))
 	}
-	return ctx.Err()
+	return failure, ctx.Err()
 }
 
 func (l *locks) save(ctx context.Context) {
 	if l.stored.Locks != l.Locks || l.stored.Hidden != l.hidden {
-		l.stored.Locks, l.stored.Hidden = l.Locks, l.hidden
-		remember(ctx, l.ShipOptions, l.name, l.stored)
+		l.stored.Locks = l.Locks
+		l.stored.Hidden = l.hidden
+		remember(ctx, l.route.repo, l.route.logger, l.name, l.stored)
 	}
 }
 
 // awaitHealing makes a whole pass due when the damage that has hidden files is gone. A backup looks once an hour.
 // Until then the passes leave out a chain that has ended, so that a prune can remove it if there is no repair.
-func (l *locks) awaitHealing(ctx context.Context) (doubt error) {
-	if l.hidden.Seen.IsZero() || time.Since(l.hidden.Seen).Abs() < time.Hour && !l.Findings {
+func (l *locks) awaitHealing(ctx context.Context, isForced bool) (doubt error) {
+	if l.hidden.Seen.IsZero() || time.Since(l.hidden.Seen).Abs() < time.Hour && !isForced {
 		return nil
 	}
-	needs, err := retention.Needed(ctx, l.target, l.hidden.Chain, history.Name{})
-	if l.hidden.Seen, doubt = time.Now(), cmp.Or(err, needs.Problem); doubt == nil {
-		l.Chain, l.Done, l.Begun = l.hidden.Chain, hints.LockPass{}, hints.LockPass{}
+	needs, err := retention.Needed(ctx, l.route.target, l.hidden.Chain, history.Name{})
+	l.hidden.Seen = time.Now()
+	doubt = cmp.Or(err, needs.Problem)
+	if doubt == nil {
+		l.Chain = l.hidden.Chain
+		l.Done = hints.LockPass{}
+		l.Begun = hints.LockPass{}
 		l.hidden = hints.HiddenFiles{}
 	}
 	return doubt
 }
 
 // extend does what is due: nothing, the files of new increments that this run has not written, or a whole pass.
-func (l *locks) extend(ctx context.Context, at s3.Activity) error {
-	head, lock := l.hint.Log.Head, l.bucket.Lock()
+func (l *locks) extend(ctx context.Context, at s3.Activity, run lockedRun) error {
+	head, lock := run.head, l.bucket.Lock()
 	holds := func(p hints.LockPass, limit time.Duration) bool {
 		age := at.Now.Sub(p.Since)
 		return age > -time.Minute && age < limit && p.Head.Epoch == head.Epoch &&
-			(p.Head == l.before || p.Head.Compare(l.before.Name) < 0)
+			(p.Head == run.before || p.Head.Compare(run.before.Name) < 0)
 	}
-	isOwn := !at.Reused && l.res.Resumed == 0
+	isOwn := !at.Reused && !run.hasResumed
 	var doubt, err error
 	switch {
-	case l.isNew && isOwn:
+	case run.isNew && isOwn:
 		if doubt, err = l.pass(ctx, head.Name, nil); err != nil {
 			return err
 		}
 		l.Done = hints.LockPass{Since: at.Began, Head: head}
 	case !holds(l.Done, lock.Renewal()):
 		if !holds(l.Begun, lock.Renewal()) {
-			l.Begun, l.Reached = hints.LockPass{Since: at.Now, Head: head}, ""
+			l.Begun = hints.LockPass{Since: at.Now, Head: head}
+			l.Reached = ""
 		}
-		canWait := l.Known || holds(l.Done, lock.Renewal()+lock.Grace()/2) // a live backup ships again soon
+		canWait := run.isLive || holds(l.Done, lock.Renewal()+lock.Grace()/2)
 		if doubt, err = l.pass(ctx, history.Name{}, l.recorder(ctx, canWait)); errors.Is(err, errYielded) {
 			return doubt
 		} else if err != nil {
 			return err
 		}
-		l.Done, l.Begun, l.Reached = l.Begun, hints.LockPass{}, ""
-	case isOwn && l.Done.Head == l.before && l.Chain == l.from.Chain:
+		l.Done = l.Begun
+		l.Begun = hints.LockPass{}
+		l.Reached = ""
+	case isOwn && l.Done.Head == run.before && l.Chain == run.chain:
 		l.Done.Head = head
 	}
 	if l.Done.Head != head {
@@ -169,7 +193,8 @@ func (l *locks) extend(ctx context.Context, at s3.Activity) error {
 			return err
 		}
 	}
-	l.Done.Head, l.Chain = head, l.from.Chain
+	l.Done.Head = head
+	l.Chain = run.chain
 	return doubt
 }
 
@@ -198,7 +223,7 @@ func (l *locks) pass(ctx context.Context, known history.Name, record func(lockab
 	if err := l.bucket.ProveLock(ctx); err != nil {
 		return nil, err
 	}
-	needs, err := retention.Needed(ctx, l.target, l.Chain, known)
+	needs, err := retention.Needed(ctx, l.route.target, l.Chain, known)
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
@@ -14,39 +14,57 @@ import (
 // ErrNames is a kind of the error of a shipment that has sent every increment, but not every name of a moment.
 var ErrNames = errors.New("the names of moments were not shipped")
 
-// sendNames copies the names and the drops that the target is missing, once in a run. It runs as soon as the judge
+// nameCopier copies the names of moments between the repository and a target.
+type nameCopier struct {
+	route route
+	all   bool // see ShipOptions.All
+
+	isSent bool  // by this run
+	err    error // see namesError
+}
+
+// forget makes the next call of send copy the names again, for a target that begins a new history.
+func (n *nameCopier) forget(hint *hints.Hint) {
+	hint.Names = ""
+	n.isSent = false
+}
+
+// send copies the names and the drops that the target is missing, once in a run. It runs as soon as the judge
 // allows the shipment: a name must be there before the full backup that lets a prune of the target remove its chain.
 // A failure is kept for the end of the run, since it must not hold back the increments.
 //
 // The hint has a hash of the names that were sent, so the target is asked only after a change, and at the first
 // contact. With recheck it is asked again, because it may have lost files.
-func (s *shipment) sendNames(ctx context.Context, recheck bool) {
-	if s.namesErr != nil || s.namesSent {
+func (n *nameCopier) send(ctx context.Context, hint *hints.Hint, state targetState, recheck bool) {
+	if n.err != nil || n.isSent {
 		return
 	}
-	ids, err := repository.ListNames(ctx, s.Repository)
+	ids, err := repository.ListNames(ctx, n.route.repo)
 	if err == nil && len(ids.InForce)+len(ids.Dropped) == 0 {
 		return
 	}
 	mark := hashOf(fmt.Sprint(ids))
-	if err == nil && mark == s.hint.Names && s.sent != (history.Ref{}) && !recheck {
+	if err == nil && mark == hint.Names && state.isKnown && !recheck {
 		return
 	}
 	var added []repository.NamedMoment
 	if err == nil {
-		added, err = repository.CopyNames(ctx, s.Repository, s.target)
+		added, err = repository.CopyNames(ctx, n.route.repo, n.route.target)
 	}
-	if s.namesSent, s.hint.Names, s.namesErr = true, mark, err; err != nil {
-		s.hint.Names = ""
+	n.isSent = true
+	n.err = err
+	hint.Names = mark
+	if err != nil {
+		hint.Names = ""
 	}
-	if s.there.Chain == (history.Name{}) && !s.All && len(added) > 0 {
-		s.warnOfOlderNames(ctx, added)
+	if !state.hasChain && !n.all && len(added) > 0 {
+		n.warnOfOlderNames(ctx, added)
 	}
 }
 
 // warnOfOlderNames warns of the names whose moments a new target does not get with the newest chain.
-func (s *shipment) warnOfOlderNames(ctx context.Context, names []repository.NamedMoment) {
-	c, err := catalog.Open(ctx, s.Repository)
+func (n *nameCopier) warnOfOlderNames(ctx context.Context, names []repository.NamedMoment) {
+	c, err := catalog.Open(ctx, n.route.repo)
 	if err != nil || len(c.Stored) < 2 {
 		return // the shipment reports an error
 	}
@@ -55,30 +73,31 @@ func (s *shipment) warnOfOlderNames(ctx context.Context, names []repository.Name
 		here, err := repo.LocateName(ctx, chains, m)
 		there, err2 := repo.LocateName(ctx, chains[len(chains)-1:], m)
 		if err == nil && err2 == nil && here.Absence == "" && there.Absence != "" {
-			s.Log.Warn("a new target gets only the newest chain, which does not have the moment of a name",
-				"target", s.where, "moment_name", m.Name,
+			n.route.logger.Warn("a new target gets only the newest chain, which does not have the moment of a name",
+				"target", n.route.where, "moment_name", m.Name,
 				"next", "to copy that moment, ship to an empty target with --all")
 		}
 	}
 }
 
-// fetchNames copies the names and the drops of the target into the repository of a promoted host, once in its epoch.
+// fetch copies the names and the drops of the target into the repository of a promoted host, once in its epoch.
 // The masters before it have given and dropped them, and its repository may know nothing of that.
-func (s *shipment) fetchNames(ctx context.Context) {
-	epoch := s.hint.Log.Head.Epoch
-	if s.namesErr != nil || s.data == "" || epoch < 2 || epoch == s.hint.NamesEpoch {
+func (n *nameCopier) fetch(ctx context.Context, hint *hints.Hint) {
+	epoch := hint.Log.Head.Epoch
+	if n.err != nil || epoch < 2 || epoch == hint.NamesEpoch {
 		return
 	}
-	if _, s.namesErr = repository.CopyNames(ctx, s.target, s.Repository); s.namesErr == nil {
-		s.hint.NamesEpoch = epoch
+	_, n.err = repository.CopyNames(ctx, n.route.target, n.route.repo)
+	if n.err == nil {
+		hint.NamesEpoch = epoch
 	}
 }
 
 // namesError returns why the names of the target and the repository may differ, after a run without another error.
-func (s *shipment) namesError() error {
-	if s.namesErr == nil {
+func (n *nameCopier) namesError() error {
+	if n.err == nil {
 		return nil
 	}
-	return fault.New(ErrNames, "copying the names of moments").Because(s.namesErr).
+	return fault.New(ErrNames, "copying the names of moments").Because(n.err).
 		Keeping("all increments were shipped")
 }

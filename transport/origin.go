@@ -22,7 +22,7 @@ func (s *shipment) origin(ctx context.Context, line history.Line, head history.R
 	if s.lacks == head.Next() || s.onlyNewest && o.Chain.Compare(head.Next()) > 0 {
 		o.Next = ""
 	}
-	o.Chain = s.rootFor(ctx, o.Chain, head.Name)
+	o.Chain = s.patches.rootFor(ctx, s.own, o.Chain, head.Name, s.lacks)
 	if head == line.At || err != nil || !s.All && !(o.Next == "" && isMigrated(ctx, s.log, head)) {
 		return o, err
 	}

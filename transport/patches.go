@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -67,39 +68,47 @@ func (o ContinueOptions) MayPatch(ctx context.Context) (isWanted bool, obstacle 
 	return true, obstacle
 }
 
+// patchChooser decides whether a target gets a full backup whole or as a patch.
+type patchChooser struct {
+	route    route
+	isWanted bool // the target has opted in to patches
+}
+
 // chooseForm decides whether the file f of a full backup with a patch is sent as that. The entries before it must have
 // been created. A run that died may have published either form: a whole file stays, and a patch only with its base.
-func (s *shipment) chooseForm(ctx context.Context, full repository.Increment, f *file) error {
+func (c patchChooser) chooseForm(ctx context.Context, full repository.Increment, f *file) error {
 	patch := heal.DataOf(full).Patch()
-	there, err := s.target.Facts(ctx, f.name)
+	there, err := c.route.target.Facts(ctx, f.name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	source, isOnlyPatch := patch, s.hasOnlyPatch(ctx, full)
+	source, isOnlyPatch := patch, c.hasOnlyPatch(ctx, full)
 	if !isOnlyPatch {
 		source.Name = full.PatchFile()
 	}
-	if wantsPatches(s.where, s.Patches) && there.Size != f.size {
-		doubt := source.Check(ctx, s.Repository)
+	if c.isWanted && there.Size != f.size {
+		doubt := source.Check(ctx, c.route.repo)
 		if doubt == nil {
-			doubt = s.doubtOfBase(ctx, full)
+			doubt = c.doubtOfBase(ctx, full)
 		}
 		if doubt == nil {
-			f.temp, f.size = s.named(f.name, patch.SHA256).temp, patch.Size
-			f.open = func(ctx context.Context) (*os.File, error) { return s.Repository.OpenAt(ctx, source.Name) }
+			f.temp = backend.TransitName(f.name, patch.SHA256, c.route.source())
+			f.size = patch.Size
+			f.open = func(ctx context.Context) (*os.File, error) { return c.route.repo.OpenAt(ctx, source.Name) }
 			return nil
 		} else if errors.Is(doubt, fault.Unreachable) || ctx.Err() != nil {
 			return doubt
 		}
-		s.Log.Info("sending the whole file in place of its patch", "target", s.where, "increment", f.name,
-			"reason", fault.Line(doubt))
+		c.route.logger.Info("sending the whole file in place of its patch", "target", c.route.where,
+			"increment", f.name, "reason", fault.Line(doubt))
 	}
 	if isOnlyPatch {
-		f.open = func(ctx context.Context) (*os.File, error) { return s.rebuild(ctx, full) }
+		f.open = func(ctx context.Context) (*os.File, error) { return c.rebuild(ctx, full) }
 	}
 	if there.Size == patch.Size {
-		if err := patch.Check(ctx, s.target); err == nil {
-			f.temp, f.replaces = f.name, true
+		if err := patch.Check(ctx, c.route.target); err == nil {
+			f.temp = f.name
+			f.replaces = true
 		} else if !heal.IsLost(err) {
 			return err
 		}
@@ -107,56 +116,45 @@ func (s *shipment) chooseForm(ctx context.Context, full repository.Increment, f 
 	return nil
 }
 
-// replacePatch renames the whole file over a patch that has no entry yet.
-func (s *shipment) replacePatch(ctx context.Context, f *file) error {
-	err := s.target.Replace(ctx, f.name)
-	if errors.Is(err, fs.ErrPermission) {
-		return fault.New(errUnsendable, "an earlier shipment has left %s as a patch, and it cannot be replaced by "+
-			"the whole file", f.name).Because(err).
-			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
-	}
-	return err
-}
-
 // hasOnlyPatch reports whether the repository is itself a copy that has got a full backup as a patch.
-func (s *shipment) hasOnlyPatch(ctx context.Context, full repository.Increment) bool {
+func (c patchChooser) hasOnlyPatch(ctx context.Context, full repository.Increment) bool {
 	p := full.Entry.Data.Patch
 	if p == nil {
 		return false
 	}
-	here, err := s.Repository.Facts(ctx, full.File)
+	here, err := c.route.repo.Facts(ctx, full.File)
 	return err == nil && here.Size == p.StoredSize
 }
 
 // doubtOfBase returns why a patch might be of no use in the target, or nil.
-func (s *shipment) doubtOfBase(ctx context.Context, full repository.Increment) error {
-	record := finding.Open(ctx, "", s.target)
+func (c patchChooser) doubtOfBase(ctx context.Context, full repository.Increment) error {
+	record := finding.Open(ctx, "", c.route.target)
 	if _, isDamaged := record.Get(finding.DamagedRepository); isDamaged {
 		return errors.New("the target is known to be damaged")
 	} else if err := record.Err(); err != nil {
 		return err
 	}
-	if drill, _, err := repository.ReadDrills(ctx, s.target); err != nil {
+	if drill, _, err := repository.ReadDrills(ctx, c.route.target); err != nil {
 		return err
 	} else if drill != nil && !drill.OK {
 		return errors.New("the last drill of the target has failed")
 	}
-	statuses, _, err := repository.ReadStandbyStatuses(ctx, s.target)
+	statuses, _, err := repository.ReadStandbyStatuses(ctx, c.route.target)
 	for _, a := range statuses { // only a whole file lets it pass an increment that it cannot apply
 		if a.IsStandby() && (a.Condition == "bad-increment" || a.Condition == "gap") {
 			return fmt.Errorf("the standby %s has the condition %s", a.Host, a.Condition)
 		}
 	}
 	if err == nil {
-		_, err = full.CheckBase(ctx, s.target)
+		_, err = full.CheckBase(ctx, c.route.target)
 	}
 	return err
 }
 
 // rebuild makes the whole file from the patch.
-func (s *shipment) rebuild(ctx context.Context, full repository.Increment) (*os.File, error) {
-	s.Log.Info("making the whole file from its patch", "target", s.where, "increment", full.File)
-	f, err := heal.Rebuild(ctx, s.Repository, full, s.Repository.String())
+func (c patchChooser) rebuild(ctx context.Context, full repository.Increment) (*os.File, error) {
+	c.route.logger.Info("making the whole file from its patch", "target", c.route.where, "increment", full.File)
+	f, err := heal.Rebuild(ctx, c.route.repo, full, c.route.repo.String())
 	if errors.Is(err, heal.ErrOtherBytes) {
 		err = fault.New(nil, "").Because(err).Remedy("if the target may hold patches, add patches=yes to its URL\n" +
 			"otherwise make a full backup on the master: zodbrepl backup --full")
@@ -165,18 +163,19 @@ func (s *shipment) rebuild(ctx context.Context, full repository.Increment) (*os.
 }
 
 // rootFor returns the full backup with which a target that ends at head begins, if it is to get a chain. From a copy
-// with patches that is the whole file below them, which saves making another.
-func (s *shipment) rootFor(ctx context.Context, chain, head history.Name) history.Name {
-	if chain.Compare(head.Next()) <= 0 || !wantsPatches(s.where, s.Patches) {
+// with patches that is the whole file below them, which saves making another. lost is the last increment that
+// the repository cannot send.
+func (c patchChooser) rootFor(ctx context.Context, own *history.Log, chain, head, lost history.Name) history.Name {
+	if chain.Compare(head.Next()) <= 0 || !c.isWanted {
 		return chain
 	}
-	r, err := s.own.Read(ctx, chain)
+	r, err := own.Read(ctx, chain)
 	if err != nil { // the shipment reports that
 		return chain
 	}
-	if full, err := repository.IncrementOf(r); err == nil && s.hasOnlyPatch(ctx, full) {
-		root, err := full.CheckBase(ctx, s.Repository)
-		if err == nil && root.Compare(head) > 0 && root.Compare(s.lacks) > 0 {
+	if full, err := repository.IncrementOf(r); err == nil && c.hasOnlyPatch(ctx, full) {
+		root, err := full.CheckBase(ctx, c.route.repo)
+		if err == nil && root.Compare(head) > 0 && root.Compare(lost) > 0 {
 			return root
 		}
 	}

@@ -10,9 +10,6 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
-	"zodbrepl/internal/repo/hintfacts"
-	"zodbrepl/internal/sys/timeout"
 )
 
 // Prepare readies a repository for a backup whose entry the targets can take, and returns the options for that backup:
@@ -93,96 +90,4 @@ func (o ContinueOptions) catchUp(ctx context.Context) error {
 		o.fetch(ctx, LocalDir(newest.where))
 	}
 	return ctx.Err()
-}
-
-// noteSource tells backups of this host that the target is no place for them. A target that is filled once may be
-// meant to become the repository, and so may one that gets the whole history.
-func (s *shipment) noteSource(ctx context.Context) {
-	isRegular := s.AfterBackup || !s.All && s.sent != history.Ref{}
-	epoch := s.from.Hint().Head.Epoch // the master of another epoch replaces the note
-	isNoted := !s.isNew && hintfacts.IsSourceNoted(s.hint, epoch, s.data)
-	if !isRegular || s.data == "" || LocalDir(s.where) == "" || isNoted {
-		return
-	}
-	if !hasBackedUp(ctx, s.Repository) { // it is itself a copy
-		return
-	}
-	note := hintfacts.Source{Repository: s.Repository.String(), Data: s.data, Target: LocalDir(s.where)}
-	if hintfacts.WriteSource(ctx, s.target, s.hint.Host, note) == nil {
-		hintfacts.SetSourceNoted(&s.hint, epoch, s.data)
-	}
-}
-
-// RefuseTarget refuses a backup of a Data.fs into a directory to which this host ships its backups. The directory and
-// the repository would give the next number to different entries, and no shipment could follow. It allows the backup
-// if the repository is empty, or ends in an earlier epoch: Prepare then continues what the directory has.
-//
-// source is the repository whose target the directory is by the configuration; "": only the note of a shipment counts.
-func RefuseTarget(ctx context.Context, dir backend.Dir, data string, source backend.Dir) error {
-	replace := fault.Text("change the configuration")
-	note, isNoted := hintfacts.ReadSource(ctx, dir)
-	if isNoted && isSameDir(ctx, dir, backend.Dir(note.Target)) { // a copy of a target is none
-		if path, err := incremental.ResolveData(data); err == nil && note.Data == history.Printable(path) {
-			source = backend.Dir(note.Repository)
-			replace = fault.Stepf("take it out of any configured targets, then: rm %s",
-				fault.Quote(dir.Path(hintfacts.SourceFile)))
-		}
-	}
-	if source == "" {
-		return nil
-	}
-	here := repository.ReadLog(dir).Sight(ctx, history.Line{}, history.Hint{})
-	own, err := timeout.Get(ctx, timeout.Limit{Where: source, After: defaultTimeout}, func() (history.Sight, error) {
-		s := repository.ReadLog(source).Sight(ctx, history.Line{}, history.Hint{})
-		return s, s.Err
-	}, nil)
-	isOther := here.Lineage != "" && here.Lineage != own.Lineage // no shipment can follow in any case
-	if err == nil && (own.Lineage == "" || isOther || own.Hint().Head.Epoch < here.Hint().Head.Epoch) {
-		return nil
-	}
-	return fault.New(fault.Refused, "%s is a target of the repository %s, and would take no more shipments after a "+
-		"backup of its own", dir, source).Keeping("nothing was backed up").
-		Remedy("back up into the repository, and ship: %s\n"+
-			"for a separate backup, give an empty directory\n"+
-			"if the target is to replace the repository for good: %s",
-			fault.Run("backup", "-f", data, "-r", source, "--target", dir), replace)
-}
-
-// bridgeNote is the hint that names a target which cannot continue the newest chain. If it is lost, the next shipment
-// writes it again.
-const bridgeNote = "bridge"
-
-// askForFull makes Bridge ask for a full backup, and returns the error of the verdict.
-func (s *shipment) askForFull(ctx context.Context, v history.Verdict) error {
-	if s.data != "" {
-		note := hints.Read(ctx, s.Repository, bridgeNote)
-		note.Log = s.from.Hint()
-		note.Seen = time.Now().UTC()
-		hintfacts.SetBridgeTarget(&note, TargetName(s.where))
-		remember(ctx, s.ShipOptions, bridgeNote, note)
-	}
-	return fault.New(continuity.ErrNeedsFull, "").Because(v.Error())
-}
-
-// bridgeAgain is how long after the begin of a full backup that failed another one is tried for a target.
-const bridgeAgain = time.Hour
-
-// Bridge returns the full backup that a shipment has asked for, because a target cannot continue the newest chain.
-// Usually there is none, which costs one look. Call it after a backup, so that a full that fails delays no delta.
-func Bridge(ctx context.Context, repo backend.Dir) incremental.DueFull {
-	note := hints.Read(ctx, repo, bridgeNote)
-	if note.Seen.IsZero() {
-		return incremental.DueFull{}
-	}
-	own, log := hints.Own(ctx, repo), repository.ReadLog(repo)
-	newest, ok, err := log.NewestIncrement(ctx, log.Sight(ctx, history.Line{}, own.Log).Line().At)
-	switch {
-	case err != nil || !ok:
-	case newest.Data.Chain.Compare(note.Log.Head.Name) > 0:
-		_ = repo.Remove(ctx, "hints/"+bridgeNote) // else the next run does
-	case own.Chain.Chain != newest.Data.Chain || time.Since(own.Chain.Tried).Abs() > bridgeAgain:
-		reason := hintfacts.BridgeTarget(note) + " cannot continue the chain"
-		return incremental.DueFull{Reason: reason, Since: note.Seen}
-	}
-	return incremental.DueFull{}
 }

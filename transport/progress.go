@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"zodbrepl/incremental/history"
@@ -17,53 +18,71 @@ type ShipProgress struct {
 	RunDone, RunTotal int64
 }
 
-// plan counts the files that a target lacks.
-type plan struct {
-	files       int
+// progressMeter counts the files that a target is missing, and reports how far they are sent. It is safe for concurrent
+// use.
+type progressMeter struct {
+	route    route
+	observer func(ShipProgress) // nil: none
+
+	mu          sync.Mutex
+	files       int // still to be sent
 	sent, total int64
 	logged      time.Time
 }
 
 // makePlan counts the increments from name to last, as far as the repository has them. Only somebody who looks on
 // needs it: it reads every entry.
-func (s *shipment) makePlan(ctx context.Context, name, last history.Name) {
-	s.reporting.Lock()
-	defer s.reporting.Unlock()
-	s.plan.files, s.plan.total, s.plan.logged = 0, s.plan.sent, time.Now()
-	if s.Progress == nil {
+func (m *progressMeter) makePlan(ctx context.Context, own *history.Log, name, last history.Name) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.files = 0
+	m.total = m.sent
+	m.logged = time.Now()
+	if m.observer == nil {
 		return
 	}
 	for ; name.Compare(last) <= 0; name = name.Next() {
-		r, err := s.own.Read(ctx, name)
+		r, err := own.Read(ctx, name)
 		if err != nil {
 			return
 		}
 		if r.Data != nil {
-			s.plan.files++
-			s.plan.total += r.Data.StoredSize
+			m.files++
+			m.total += r.Data.StoredSize
 		}
 	}
 }
 
-func (p *plan) done(d *history.Data) {
-	p.files--
-	p.sent += d.StoredSize
+// finishPlanned counts an increment of the plan as sent.
+func (m *progressMeter) finishPlanned(size int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.files--
+	m.sent += size
+}
+
+// finishUnplanned counts a file of repozo as sent. It has no entry, so no plan includes it.
+func (m *progressMeter) finishUnplanned(size int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.sent += size
 }
 
 // logEvery is the interval of log lines about a file that takes long.
 const logEvery = 30 * time.Second
 
 // report reports the progress of a file, and logs it from time to time.
-func (s *shipment) report(file string, done, total int64) {
-	s.reporting.Lock()
-	defer s.reporting.Unlock()
-	p := ShipProgress{Target: s.where, File: file, Done: done, Total: total, Files: max(1, s.plan.files),
-		RunDone: s.plan.sent + done, RunTotal: max(s.plan.total, s.plan.sent+total)}
-	if s.Progress != nil {
-		s.Progress(p)
+func (m *progressMeter) report(file string, done, total int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	p := ShipProgress{Target: m.route.where, File: file, Done: done, Total: total, Files: max(1, m.files),
+		RunDone: m.sent + done, RunTotal: max(m.total, m.sent+total)}
+	if m.observer != nil {
+		m.observer(p)
 	}
-	if now := time.Now(); now.Sub(s.plan.logged) >= logEvery {
-		s.plan.logged = now
-		s.Log.Info("sending", "target", s.where, "increment", file, "done", done, "of", total, "files", p.Files)
+	if now := time.Now(); now.Sub(m.logged) >= logEvery {
+		m.logged = now
+		m.route.logger.Info("sending", "target", m.route.where, "increment", file, "done", done, "of", total,
+			"files", p.Files)
 	}
 }

@@ -34,7 +34,7 @@ func warnOfUnlogged(ctx context.Context, o ShipOptions) (done func()) {
 	}
 	return func() {
 		if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
-			remember(ctx, o, sourceHint, h)
+			remember(ctx, o.Repository, o.Log, sourceHint, h)
 		}
 	}
 }
@@ -104,7 +104,7 @@ func (s *shipment) sendChain(ctx context.Context, c repository.Chain, own, there
 			if isLonger {
 				return nil
 			}
-			err := s.extendDat(ctx, string(c.Stamp)+".dat", listed, string(line))
+			err := s.dat.extend(ctx, string(c.Stamp)+".dat", listed, string(line))
 			listed = append(listed, line...)
 			return err
 		}
@@ -114,24 +114,21 @@ func (s *shipment) sendChain(ctx context.Context, c repository.Chain, own, there
 			}
 		}
 		if size, ok := there[inc.File]; !ok || size != own[inc.File] {
-			f := s.named(inc.File, history.HashOf(line))
+			f := s.files.named(inc.File, history.HashOf(line))
 			f.size = own[inc.File]
 			f.check = func(ctx context.Context, src backend.Source) error {
 				return inc.Copy(ctx, src, io.Discard, 0)
 			}
-			err := s.put(ctx, f, true)
-			s.res.Sent += f.sent
-			s.res.Resumed += f.resumed
+			err := s.files.put(ctx, f, true)
+			s.files.count(f)
 			if err == nil {
 				err = s.publish(ctx, f)
 			}
 			if err != nil {
 				return err
 			}
-			s.reporting.Lock()
-			s.plan.sent += f.size
-			s.reporting.Unlock()
-			s.res.Increments = append(s.res.Increments, inc.File)
+			s.progress.finishUnplanned(f.size)
+			s.shipped = append(s.shipped, inc.File)
 			s.Log.Info("shipped", "target", s.where, "increment", inc.File, "position", inc.End)
 		}
 		if inc.Kind == history.Delta {

@@ -14,12 +14,6 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// The files of a batch travel at once. Its size bounds the memory, and how long a slow line delays the first entry.
-const (
-	batchEntries = 32
-	batchBytes   = 4 << 20 // a larger increment travels alone
-)
-
 // send copies entries from name on, until the own log ends, or its epoch does, or another host was faster. all
 // reports whether the target has everything then.
 //
@@ -42,7 +36,7 @@ func (s *shipment) send(ctx context.Context, name history.Name) (all bool, err e
 		}
 	}
 	last := s.from.Line().Anchor(name.Epoch).Name
-	s.makePlan(ctx, name, last)
+	s.progress.makePlan(ctx, s.own, name, last)
 	s.created = func() creation { return creation{} }
 	var end func() (bool, error)
 	var reading chainLease
@@ -111,41 +105,11 @@ func (s *shipment) settleJournals(ctx context.Context) func() error {
 	})
 }
 
-// gather reads the entries of the next batch, from name on. end is nil when others follow, else it returns the result
-// of send.
-func (s *shipment) gather(ctx context.Context, name, last history.Name) (batch []history.Record,
-	end func() (all bool, err error)) {
-	at := s.from.Line().At.Name
-	for size := int64(0); ; name = name.Next() {
-		r, err := s.own.Read(ctx, name)
-		if errors.Is(err, fs.ErrNotExist) || err == nil && r.Kind == history.Closed {
-			return batch, func() (bool, error) { return name.Compare(at) > 0, nil }
-		}
-		if err == nil && r.Data != nil {
-			size += r.Data.StoredSize
-			if len(batch) > 0 && (size > batchBytes || r.Kind == history.Full) {
-				return batch, nil
-			}
-			_, err = repository.IncrementOf(r)
-		}
-		if err != nil {
-			return batch, func() (bool, error) { return false, s.lack(ctx, name, err) }
-		}
-		batch = append(batch, r)
-		if name == last && name.Epoch < at.Epoch {
-			return batch, func() (bool, error) { return false, nil }
-		}
-		if len(batch) == batchEntries {
-			return batch, nil
-		}
-	}
-}
-
 // clearStale renames the data of stale entries to quarantine before the first entry of a new epoch: repozo goes by
 // the names of files. It reads no target that cannot rename, so there the data stays.
 func (s *shipment) clearStale(ctx context.Context, name history.Name) error {
 	head := s.hint.Log.Head
-	if head.Epoch != name.Epoch || s.checkQuarantine() != nil {
+	if head.Epoch != name.Epoch || s.route().checkQuarantine() != nil {
 		return nil
 	}
 	for head.Number == 0 && head.Epoch > 1 {
@@ -185,18 +149,19 @@ func (s *shipment) createAll(ctx context.Context, batch []history.Record) {
 	s.created = inBackground(func() creation {
 		for i, r := range batch {
 			if r.Kind == history.Full {
-				s.noteChain(ctx)
+				s.audit.noteChain(ctx, s.log, s.hint.Log.Head)
 			}
 			there, won, err := s.create(ctx, r)
 			if err != nil || !won {
 				return creation{err, there, batch[i:]}
 			}
-			if s.hint.Log = s.hint.Log.After(r); r.Kind == history.Full {
-				s.noteChain(ctx)
+			s.hint.Log = s.hint.Log.After(r)
+			if r.Kind == history.Full {
+				s.audit.noteChain(ctx, s.log, s.hint.Log.Head)
 			}
 			if r.Data != nil {
 				s.dat.add(r)
-				s.res.Increments = append(s.res.Increments, r.Data.File)
+				s.shipped = append(s.shipped, r.Data.File)
 				s.Log.Info("shipped", "target", s.where, "increment", r.Data.File, "position", r.Data.Position,
 					"tid", r.Data.LastTID)
 			}
@@ -208,7 +173,7 @@ func (s *shipment) createAll(ctx context.Context, batch []history.Record) {
 // create gives an entry its name. When something has that name, or the answer was lost, the log finds out by the
 // bytes.
 func (s *shipment) create(ctx context.Context, r history.Record) (there history.Record, won bool, err error) {
-	f := s.entryFile(r)
+	f := s.files.entryFile(r)
 	err = s.target.Publish(ctx, f.temp, f.name)
 	if !errors.Is(err, backend.ErrExists) && !errors.Is(err, fs.ErrNotExist) {
 		return r, err == nil, err
@@ -244,7 +209,7 @@ func (s *shipment) lack(ctx context.Context, name history.Name, err error) error
 // was published for it and for all behind it is renamed to quarantine; not when both hosts publish the same files.
 func (s *shipment) withdraw(ctx context.Context, c creation, behind []history.Record) error {
 	s.hint.Unswept = true
-	if c.err != nil || s.checkQuarantine() != nil { // data without an entry is ignored
+	if c.err != nil || s.route().checkQuarantine() != nil { // data without an entry is ignored
 		return c.err
 	}
 	var files []string

@@ -78,7 +78,7 @@ type TargetResult struct {
 // joins those of the targets that failed. An error without results concerns the repository or a name, and nothing was
 // sent.
 //
-// The judge of package history decides what a target gets; see shipment.run. A crash leaves on a target every entry
+// The judge of package history decides what a target gets; see shipment.ship. A crash leaves on a target every entry
 // with its data, and perhaps:
 //
 //	temporary files of two batches, also of entries   the next run compares and resumes them
@@ -90,7 +90,8 @@ type TargetResult struct {
 func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	started := time.Now()
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	o.Connect.Log, o.Connect.MayBegin = o.Log, true
+	o.Connect.Log = o.Log
+	o.Connect.MayBegin = true
 	o.Connect = o.Connect.or(o.Options) // no defaults yet: they would override the timeout of a URL
 	for _, where := range o.Targets {
 		if err := checkPlace(ctx, o.Repository, where); err != nil {
@@ -117,13 +118,14 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 	for i, where := range o.Targets {
 		wg.Go(func() {
 			s := &shipment{ShipOptions: o, where: where, host: history.Printable(host), mine: &mine, from: from,
-				own: repository.OpenLog(o.Repository),
-				res: TargetResult{Target: where, Increments: []string{}, Standbys: []repository.StandbyStatus{}}}
-			if errs[i] = s.ship(ctx); errs[i] != nil {
-				s.res.Error = errs[i].Error()
-				errs[i] = fault.New(nil, "ship to %s", where).Because(errs[i])
+				own: repository.OpenLog(o.Repository)}
+			err := s.ship(ctx)
+			results[i] = s.result()
+			damage[i] = s.damage
+			if err != nil {
+				results[i].Error = err.Error()
+				errs[i] = fault.New(nil, "ship to %s", where).Because(err)
 			}
-			results[i], damage[i] = s.res, s.damage
 		})
 	}
 	wg.Wait()
@@ -163,15 +165,15 @@ func readSource(ctx context.Context, o ShipOptions) (history.Sight, error) {
 	}
 	if now := from.Hint(); now.Head != hint.Log.Head {
 		hint.Log = now
-		remember(ctx, o, sourceHint, hint)
+		remember(ctx, o.Repository, o.Log, sourceHint, hint)
 	}
 	return from, nil
 }
 
 // remember records a hint. Without it the next run takes longer.
-func remember(ctx context.Context, o ShipOptions, name string, h hints.Hint) {
-	if err := hints.Write(ctx, o.Repository, name, h); err != nil {
-		o.Log.Info("a hint could not be recorded: the next run takes longer", "repository", o.Repository, "err", err)
+func remember(ctx context.Context, repo backend.Dir, log *slog.Logger, name string, h hints.Hint) {
+	if err := hints.Write(ctx, repo, name, h); err != nil {
+		log.Info("a hint could not be recorded: the next run takes longer", "repository", repo, "err", err)
 	}
 }
 

@@ -252,14 +252,14 @@ func TestTemporaryFilesThatNoRunResumesAreRemoved(t *testing.T) {
 	m, dir := newMaster(t), backend.Dir(t.TempDir())
 	m.backup()
 	m.ship(string(dir))
-	s := &shipment{ShipOptions: m.to(), host: hostname(t)}
+	own := route{repo: m.repo, host: hostname(t)}
 	now, old := time.Now(), time.Now().Add(-8*24*time.Hour)
 	files := []struct {
 		name    string
 		written time.Time
 		stays   bool
 	}{
-		{"2024-01-01-00-00-00.fsz.abc." + s.source() + ".tmp", now, false}, // everything was sent
+		{"2024-01-01-00-00-00.fsz.abc." + own.source() + ".tmp", now, false}, // everything was sent
 		{"2024-01-01-00-00-00.fsz.abc.0123456789abcdef.tmp", old, false},
 		{"2024-01-01-00-00-01.fsz.abc.0123456789abcdef.tmp", now, true}, // of another host, which is shipping
 		{"2024-01-01-00-00-01.dat.tmp", old, false},

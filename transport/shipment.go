@@ -1,13 +1,11 @@
 package transport
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"log/slog"
-	"maps"
 	"sync"
 
 	"zodbrepl/incremental/backend"
@@ -16,22 +14,23 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/hintfacts"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/repo/layers"
-	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/sys/crashpoint"
 )
 
-// shipment is a run for one target.
+// shipment is a run for one target; ship has its steps. The shipment compares the two logs and copies entries in order.
+// Its parts do the other jobs. A part keeps its own state, and values that are constant during the run. A value that
+// the run changes, such as from, log or hint, must be an argument of each call: a stored copy would become stale.
 type shipment struct {
 	ShipOptions
 	where string
 	host  string      // this one
 	mine  *sync.Mutex // held while a run for any target changes the log of the repository
 
-	own  *history.Log  // of the repository
-	from history.Sight // of own
-	data string        // path of the live Data.fs; "": it is on another host
+	own   *history.Log  // of the repository
+	from  history.Sight // of own
+	data  string        // path of the live Data.fs; "": it is on another host
+	lacks history.Name  // the last increment that the repository has lost
 
 	target backend.Place
 	log    *history.Log // of the target
@@ -40,38 +39,38 @@ type shipment struct {
 	before history.Ref   // head of log when the run began
 	sent   history.Ref   // the same when the last run had sent everything
 
-	news    repository.News // of a bucket, when the run began
-	isQuiet bool            // see readNews
-	locks   *locks          // nil without lock=
+	news        repository.News // of a bucket, when the run began
+	isQuiet     bool            // see readNews
+	isNew       bool            // the target was an empty directory when the run began
+	hadBackups  bool            // by the hint
+	isBegunAnew bool            // by this run, which has used up Anew
 
-	isNew bool         // the target was an empty directory when the run began
-	lacks history.Name // the last increment that the repository has lost
-	begun int          // entries whose files this run has sent
-	dat   unlisted
-	plan  plan
-	// created waits for the entries under way. Until then these, the target's log and its hint are theirs.
+	// created waits for the entries under way. Until then their goroutine owns log, hint, dat and shipped.
 	created func() creation
-	// early waits for the blobs that travel before their batch, and returns the full that lists them if all are there.
-	early     func() history.Name
-	earlyErr  error        // why the target has not stored them; early sets it
-	settled   func() error // waits for settleJournals
-	reporting sync.Mutex   // held by report
-	res       TargetResult
-	damage    error // see ShipOptions.Findings
-	namesSent bool  // by this run
-	namesErr  error // see sendNames
+	settled func() error // waits for settleJournals
 
-	isForwarded  bool // see forwardDamage
-	hadBackups   bool // by the hint
-	isEmptyNoted bool // see noteEmptied
-	isBegunAnew  bool // by this run, which has used up Anew
+	// The parts.
+	files    uploader
+	blobs    blobSender
+	patches  patchChooser
+	dat      datWriter
+	names    nameCopier
+	reports  damageReporter
+	audit    auditNotes
+	locks    *locks
+	progress *progressMeter
+
+	// The outcome.
+	shipped  []string // the data files that this run has published
+	standbys standbyReport
+	damage   error // see ShipOptions.Findings
 }
 
-// ship locks the target against other runs of this host, and remembers what it learned.
+// ship brings the target up to date, and remembers what it learned.
 func (s *shipment) ship(ctx context.Context) error {
+	// Lock the target against other runs of this host, and open it.
 	id := hashOf(TargetName(s.where))
-	lockName := s.Repository.Path("zodbrepl.ship-" + id + ".lock")
-	lock, err := backend.LockFile(lockName, "target "+s.where)
+	lock, err := backend.LockFile(s.Repository.Path("zodbrepl.ship-"+id+".lock"), "target "+s.where)
 	if err != nil {
 		return err
 	}
@@ -82,7 +81,8 @@ func (s *shipment) ship(ctx context.Context) error {
 	}
 	s.target = crashpoint.Wrap(ctx, target)
 	defer s.target.Close()
-	if err := s.openLocks(ctx, layers.Storage(target), id); err != nil {
+	s.locks, err = openLocks(ctx, s.route(), layers.Storage(target), id)
+	if err != nil {
 		return err
 	}
 	if err := backend.Require(s.target, backend.CanCreateExclusively, "the log"); err != nil {
@@ -92,64 +92,178 @@ func (s *shipment) ship(ctx context.Context) error {
 		return err
 	}
 	s.log = repository.OpenLog(s.target)
+
+	// Continue from what the last run knew.
 	recalled := hints.Read(ctx, s.Repository, hints.TargetPrefix+id)
-	if err := refuseForgottenKey(s.where, recalled.Exclusive); err != nil {
+	if err := s.adoptHint(ctx, recalled, lock.Died()); err != nil {
 		return err
 	}
-	s.hint, s.sent = recalled, recalled.Log.Head
-	s.hadBackups = s.sent != history.Ref{}
-	if !s.hadBackups {
-		if err := keyinput.RefuseStray(ctx, s.target, s.where); err != nil {
-			return err
-		}
-	}
-	hintfacts.SetWantsPatches(&s.hint, wantsPatches(s.where, s.Patches))
-	s.hint.Unswept = recalled.Unswept || lock.Died()
-	// A host of the first release writes no entry when it is promoted. Only a listing of the log shows that.
-	if s.hint.Older || s.hint.Migrated && legacy.MayBeOvertaken(ctx, s.target, s.hint.Log.Head.Epoch) {
-		s.hint.Log = history.Hint{}
-	}
-	if err = s.readNews(ctx); err == nil && !s.isIdle(ctx) {
+	s.makeParts(id)
+
+	// Copy the entries that the target is missing, each after its data.
+	err = s.readNews(ctx)
+	if err == nil && !s.isIdle(ctx) {
 		err = s.run(ctx)
 	}
+
+	// Do what can wait until all entries are there.
 	if err == nil {
 		err = s.finish(ctx)
 	}
+	if err == nil {
+		err = s.checkStandbys(ctx)
+	}
 	if err == nil || fault.IsDamage(err) {
-		s.collectDamage(ctx, id)
+		s.reports.collect(ctx, &s.hint, s.from.Line().At.Name, s.targetState())
 	}
 	if err == nil && s.Findings && !s.hint.Sound {
-		s.damage = errors.Join(s.knownDamage(ctx), s.damage)
+		known := s.reports.knownDamage(ctx, &s.hint)
+		s.damage = errors.Join(known, s.damage)
 	}
-	if !s.hint.Migrated && legacy.WasMigrated(s.target) {
-		s.hint.Migrated, s.hint.Older = true, s.hint.Older || err != nil // then its statuses may not have been read
-	}
-	if errors.Is(err, backend.ErrNotExclusive) {
-		s.hint.Exclusive = ""
-	} else if !s.target.Durable() {
-		isNew := s.reported().IsNewReason("durable", "no")
+	if !errors.Is(err, backend.ErrNotExclusive) && !s.target.Durable() {
+		isNew := hintfacts.Warnings(&s.hint).IsNewReason("durable", "no")
 		s.Log.Log(ctx, warnIf(isNew), "this server cannot make files durable (no fsync@openssh.com, or none for "+
 			"directories): a power failure there may lose the last files that it received", "target", s.where)
 	}
-	if err != nil { // the next run completes what this one has not
-		s.hint.Log = history.Hint{}
-		if s.sent != (history.Ref{}) {
-			s.hint.Log = recalled.Log
-		}
+
+	// Leave a hint for the next run, also after a failure.
+	s.noteOutcome(recalled, err)
+	if isWorthSaving(s.hint, recalled) {
+		remember(ctx, s.Repository, s.Log, hints.TargetPrefix+id, s.hint)
 	}
-	if s.hint.Log.Head != recalled.Log.Head || s.hint.Exclusive != recalled.Exclusive ||
-		s.hint.Seen != recalled.Seen || s.hint.Unswept != recalled.Unswept || s.hint.Older != recalled.Older ||
-		s.hint.Migrated != recalled.Migrated || s.hint.Names != recalled.Names ||
-		s.hint.Undamaged != recalled.Undamaged ||
-		s.hint.NamesEpoch != recalled.NamesEpoch || s.hint.News != recalled.News || s.hint.Sound != recalled.Sound ||
-		s.hint.EarlierBlobs != recalled.EarlierBlobs || !maps.Equal(s.hint.Told, recalled.Told) {
-		remember(ctx, s.ShipOptions, hints.TargetPrefix+id, s.hint)
+	if err != nil {
+		return err
 	}
-	return cmp.Or(err, s.namesError())
+	return s.names.namesError()
 }
 
-// reported returns the problems of the target that earlier runs have warned about.
-func (s *shipment) reported() *fault.Tracker { return hintfacts.Warnings(&s.hint) }
+// finish completes a target that has all entries: its .dat, names, notes, locks and earlier blobs. Then it removes
+// temporary files.
+func (s *shipment) finish(ctx context.Context) error {
+	if head := s.hint.Log.Head; head == s.before && head != s.sent {
+		// The run that created the last entry has not finished. The removal also makes the names in the log durable.
+		if err := s.target.Remove(ctx, s.files.named(head.Path(), head.SHA256).temp); err != nil {
+			return err
+		}
+	}
+	if s.Replaced {
+		if err := s.settleJournals(ctx)(); err != nil {
+			return err
+		}
+	}
+	if err := s.dat.complete(ctx); err != nil {
+		return err
+	}
+
+	state := s.targetState()
+	s.names.send(ctx, &s.hint, state, state.hasNewChain)
+	if s.data != "" {
+		s.names.fetch(ctx, &s.hint)
+	}
+	s.reports.forward(ctx, &s.hint, s.from.Line().At.Name, state)
+	s.noteSource(ctx)
+	s.audit.noteUsed(ctx, s.newestEpoch())
+	hintfacts.ClearOtherHistory(&s.hint)
+
+	if err := s.renewLocks(ctx); err != nil {
+		return err
+	}
+	if err := s.blobs.sendEarlierBlobs(ctx, &s.hint, s.log, state); err != nil {
+		return err
+	}
+	if s.hint.Unswept || !s.isNew && (!state.isKnown || state.hasNewChain) {
+		sweeper{route: s.route()}.sweep(ctx, &s.hint)
+	}
+	return nil
+}
+
+// renewLocks extends the object locks of a target with lock=.
+func (s *shipment) renewLocks(ctx context.Context) error {
+	if err := s.locks.prove(ctx, s.there.Chain, false); err != nil {
+		return err
+	}
+	failure, err := s.locks.extendLocks(ctx, &s.hint, lockedRun{
+		before:     s.before,
+		head:       s.hint.Log.Head,
+		chain:      s.from.Chain,
+		isNew:      s.isNew,
+		hasResumed: s.files.resumed != 0,
+		isLive:     s.Known,
+		findings:   s.Findings,
+	})
+	s.damage = failure
+	return err
+}
+
+// checkStandbys adds the standbys of the target to the outcome, if a check is due.
+func (s *shipment) checkStandbys(ctx context.Context) (err error) {
+	check := standbyCheck{
+		route:    s.route(),
+		own:      s.own,
+		from:     s.from,
+		before:   s.before,
+		news:     s.news,
+		isQuiet:  s.isQuiet,
+		isForced: s.Statuses || len(s.shipped) > 0,
+		findings: s.Findings,
+	}
+	s.standbys, err = check.readStatuses(ctx, &s.hint)
+	return err
+}
+
+// result returns what was done, also after a failure of ship.
+func (s *shipment) result() TargetResult {
+	return TargetResult{
+		Target:     s.where,
+		Increments: append([]string{}, s.shipped...), // an empty list in JSON, never null
+		Sent:       s.files.sent,
+		Resumed:    s.files.resumed,
+		BlobBytes:  s.blobs.sent,
+		Standbys:   append([]repository.StandbyStatus{}, s.standbys.statuses...),
+		Lags:       s.standbys.lags,
+	}
+}
+
+// makeParts makes the parts that need no I/O to begin. It needs the open target, and follows adoptHint.
+func (s *shipment) makeParts(id string) {
+	r := s.route()
+	s.progress = &progressMeter{route: r, observer: s.Progress}
+	s.files = uploader{route: r, progress: s.progress}
+	s.blobs = blobSender{route: r, progress: s.progress}
+	s.patches = patchChooser{route: r, isWanted: wantsPatches(s.where, s.Patches)}
+	s.dat = datWriter{route: r, own: s.own}
+	s.names = nameCopier{route: r, all: s.All}
+	s.reports = damageReporter{route: r, own: s.own, id: id, findings: s.Findings}
+	s.audit = auditNotes{route: r, all: s.All, configured: s.Configured, afterBackup: s.AfterBackup,
+		hadBackups: s.hadBackups}
+}
+
+func (s *shipment) route() route {
+	return route{repo: s.Repository, host: s.host, target: s.target, where: s.where, logger: s.Log}
+}
+
+// newestEpoch returns the newest epoch of the repository. readSource has refused a repository without one.
+func (s *shipment) newestEpoch() history.Epoch { return s.from.Epochs[len(s.from.Epochs)-1] }
+
+// targetState is what a shipment knows of its target at one moment. The parts decide by it whether they can trust the
+// hint, or must ask the target.
+type targetState struct {
+	isKnown     bool // an earlier run has completed the target, which has lost no entry since
+	wasFresh    bool // when the run began, the target was empty or ended with the first entry of an epoch
+	hasChain    bool // the target had a full backup when its log was last read
+	hasNewChain bool // this run has sent a full backup
+	isQuiet     bool // see shipment.readNews
+}
+
+func (s *shipment) targetState() targetState {
+	return targetState{
+		isKnown:     s.sent != history.Ref{},
+		wasFresh:    s.isNew || s.before.Number == 0,
+		hasChain:    s.there.Chain != history.Name{},
+		hasNewChain: s.dat.hasNewChain,
+		isQuiet:     s.isQuiet,
+	}
+}
 
 // warnIf returns the level for a problem. Cron mails each warning, so a known problem is only information.
 func warnIf(isNew bool) slog.Level {
@@ -164,103 +278,4 @@ func hashOf(name string) string {
 	h := fnv.New64a()
 	h.Write([]byte(name))
 	return fmt.Sprintf("%016x", h.Sum64())
-}
-
-// prepare proves, before anything is uploaded, that the target can create names exclusively. A target without a log
-// must be empty; then its blobs travel while its log is begun, and with All it gets the chains of repozo.
-func (s *shipment) prepare(ctx context.Context) error {
-	isNew := len(s.there.Epochs) == 0
-	if isNew {
-		if err := s.checkEmpty(ctx); err != nil {
-			return err
-		}
-		if err := s.noteEmptied(ctx); err != nil {
-			return err
-		}
-		s.hint.Exclusive = "" // it may be another server under the same name
-	}
-	if err := s.proveLocks(ctx, isNew); err != nil {
-		return err
-	}
-	if name := s.target.String(); s.hint.Exclusive != name {
-		if err := backend.ProveExclusive(ctx, s.target); err != nil {
-			return err
-		}
-		if s.BeforePlain != nil && s.hint.Exclusive == "" && KeyOf(s.where) == "" {
-			s.BeforePlain(s.where, s.Log)
-		}
-		s.hint.Exclusive = name
-	}
-	if err := legacy.Migrate(ctx, s.target, s.Log); err != nil {
-		return err
-	}
-	if isNew {
-		s.sendEarly(ctx)
-	}
-	if isNew && s.All {
-		return s.sendRepozo(ctx)
-	}
-	return nil
-}
-
-// begin copies the entry that begins an epoch.
-func (s *shipment) begin(ctx context.Context, name history.Name) error {
-	r, err := s.own.Read(ctx, name)
-	if err == nil {
-		_, _, err = s.log.Append(ctx, r.Entry) // when another host was faster, the judge will see it
-	}
-	return err
-}
-
-// close ends the newest epoch of the target for a promotion.
-func (s *shipment) close(ctx context.Context, promotion string) error {
-	if err := s.completeDat(ctx); err != nil {
-		return err
-	}
-	for _, t := range s.from.Line().Turns {
-		if t.Promotion != promotion {
-			continue
-		}
-		r, err := s.own.Read(ctx, t.Zero.Name)
-		if err == nil {
-			_, _, err = s.log.Append(ctx, history.ClosedFor(r.Entry, s.there.Hint().Head))
-		}
-		return err
-	}
-	return fault.New(fault.Gap, "%s does not have the promotion %s", s.own, promotion).Keeping("nothing was sent").
-		Remedy("ship from a repository that has this promotion")
-}
-
-// finish does what can wait until all entries are there.
-func (s *shipment) finish(ctx context.Context) error {
-	if head := s.hint.Log.Head; head == s.before && head != s.sent {
-		// The run that created the last entry has not finished. The removal also makes the names in the log durable.
-		if err := s.target.Remove(ctx, s.named(head.Path(), head.SHA256).temp); err != nil {
-			return err
-		}
-	}
-	if s.Replaced {
-		if err := s.settleJournals(ctx)(); err != nil {
-			return err
-		}
-	}
-	if err := s.completeDat(ctx); err != nil {
-		return err
-	}
-	s.sendNames(ctx, s.dat.full)
-	s.fetchNames(ctx)
-	s.forwardDamage(ctx)
-	s.noteSource(ctx)
-	s.noteUsed(ctx)
-	hintfacts.ClearOtherHistory(&s.hint)
-	if err := s.extendLocks(ctx); err != nil {
-		return err
-	}
-	if err := s.sendEarlierBlobs(ctx); err != nil {
-		return err
-	}
-	if s.hint.Unswept || !s.isNew && (s.sent == (history.Ref{}) || s.dat.full) {
-		s.sweep(ctx)
-	}
-	return s.readStatuses(ctx)
 }

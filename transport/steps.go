@@ -3,13 +3,11 @@ package transport
 import (
 	"context"
 	"errors"
-	"fmt"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/repo/legacy"
 )
 
@@ -20,12 +18,11 @@ const maxAgain = 5
 // entry, with its data before it, so a run that dies is continued by the next.
 func (s *shipment) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	s.early = func() history.Name { return history.Name{} }
 	s.created = func() creation { return creation{} }
 	s.settled = func() error { return nil }
 	defer func() {
 		cancel()
-		s.early()
+		s.blobs.awaitEarly()
 		_ = s.settled()
 	}()
 	var last history.Verdict
@@ -54,8 +51,8 @@ func (s *shipment) run(ctx context.Context) error {
 		switch {
 		case err != nil:
 		case v.Step == history.CopyNext && v.Entry.Number > 0:
-			s.sendNames(ctx, false)
-			s.forwardDamage(ctx)
+			s.names.send(ctx, &s.hint, s.targetState(), false)
+			s.reports.forward(ctx, &s.hint, s.from.Line().At.Name, s.targetState())
 			done, err = s.send(ctx, v.Entry.Name)
 			if s.Anew && errors.Is(err, repository.ErrWentBack) {
 				err = s.beginAnew(ctx)
@@ -108,7 +105,7 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 	head := s.hint.Log.Head
 	if head.Compare(s.sent.Name) < 0 { // the target has lost what it had
 		if head.Epoch == s.sent.Epoch {
-			s.noteLostEnd(ctx)
+			s.audit.noteLostEnd(ctx, s.sent)
 		}
 		s.sent = history.Ref{}
 	}
@@ -121,8 +118,8 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 	if s.before == (history.Ref{}) {
 		s.before = head
 		if v.Origin.Head == history.Same && head != s.sent {
-			s.noteChain(ctx)
-			err = s.recallDat(ctx)
+			s.audit.noteChain(ctx, s.log, s.hint.Log.Head)
+			err = s.dat.recall(ctx, line, head)
 		}
 	}
 	if err != nil {
@@ -149,63 +146,67 @@ func (s *shipment) successor(ctx context.Context, d history.Verdict, own history
 	return d, nil
 }
 
-// stop ends the run with a verdict, or begins the target anew when it holds another history and the operator has said
-// so.
-func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err error) {
-	if s.Anew && isOther(v) {
-		return false, s.beginAnew(ctx)
+// prepare proves, before anything is uploaded, that the target can create names exclusively. A target without a log
+// must be empty; then its blobs travel while its log is begun, and with All it gets the chains of repozo.
+func (s *shipment) prepare(ctx context.Context) error {
+	isNew := len(s.there.Epochs) == 0
+	if isNew {
+		if err := s.checkEmpty(ctx); err != nil {
+			return err
+		}
+		if err := s.audit.noteEmptied(ctx, s.newestEpoch(), s.Anew || s.isBegunAnew); err != nil {
+			return err
+		}
+		s.hint.Exclusive = "" // it may be another server under the same name
 	}
-	if err := auditstate.ChangeBehind(ctx, v, s.target, s.Repository); err != nil {
-		return true, fault.New(nil, "").Because(err).Keeping("nothing was written there")
+	if err := s.locks.prove(ctx, s.there.Chain, isNew); err != nil {
+		return err
 	}
-	if v.Rule == history.WentBack && s.isSwapped(ctx) {
-		return true, fault.New(fault.Diverged, "%s is the master's repository, and has later backups than its "+
-			"target %s", s.target, s.Repository).Keeping("nothing was written there").
-			Remedy("swap -r and --target: %s", fault.Run("ship", "-r", s.where, "--target", s.Repository))
+	if name := s.target.String(); s.hint.Exclusive != name {
+		if err := backend.ProveExclusive(ctx, s.target); err != nil {
+			return err
+		}
+		if s.BeforePlain != nil && s.hint.Exclusive == "" && KeyOf(s.where) == "" {
+			s.BeforePlain(s.where, s.Log)
+		}
+		s.hint.Exclusive = name
 	}
-	switch v.Rule {
-	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
-		v.Err = s.fork(ctx)
-		hintfacts.SetOtherHistory(&s.hint, v.Rule)
-	case history.Incomparable:
-		hintfacts.SetOtherHistory(&s.hint, v.Rule)
-	case history.NeedsFull:
-		return true, s.askForFull(ctx, v)
+	if err := legacy.Migrate(ctx, s.target, s.Log); err != nil {
+		return err
 	}
-	if err = explained(v); err != nil && isOther(v) && v.Rule != history.Unreadable && s.checkAnew() != nil {
-		err = fault.New(nil, "").Because(err).Remedy("compare the two histories: %s\n"+
-			"if that of the target is right, recover from the target or rejoin it\n"+
-			"if that of this repository is right, ship to a new prefix or directory: this target holds only one",
-			fault.Run("log", "-r", s.where))
+	if isNew {
+		s.blobs.sendEarly(ctx, s.own, s.from.Chain)
 	}
-	if err != nil && isOther(v) && v.Rule != history.Unreadable {
-		err = s.orEmptiedRepository(ctx, err)
+	if isNew && s.All {
+		return s.sendRepozo(ctx)
 	}
-	if err == nil && v.Rule == history.HandedOver {
-		s.Log.Info(v.Text(), "target", s.where)
-	}
-	return true, err
+	return nil
 }
 
-// isSwapped reports whether the source gets its shipments from the target, and has nothing that the target lacks.
-func (s *shipment) isSwapped(ctx context.Context) bool {
-	head := s.from.Line().At
-	there, err := s.log.Read(ctx, head.Name)
-	if err != nil || there.Ref() != head {
-		return false
+// begin copies the entry that begins an epoch.
+func (s *shipment) begin(ctx context.Context, name history.Name) error {
+	r, err := s.own.Read(ctx, name)
+	if err == nil {
+		_, _, err = s.log.Append(ctx, r.Entry) // when another host was faster, the judge will see it
 	}
-	note, _ := hintfacts.ReadSource(ctx, s.Repository)
-	return note.Repository == s.target.String()
+	return err
 }
 
-// fork names the entry behind which the histories of the repository and of the target part.
-func (s *shipment) fork(ctx context.Context) error {
-	fork, err := history.ForkPoint(ctx, s.own, s.log, s.from.Line().At, s.hint.Log.Head)
-	switch {
-	case err != nil:
-		return fmt.Errorf("cannot determine where the two histories diverge: %w", err)
-	case fork == (history.Ref{}):
-		return errors.New("the two histories have no entry in common")
+// close ends the newest epoch of the target for a promotion.
+func (s *shipment) close(ctx context.Context, promotion string) error {
+	if err := s.dat.complete(ctx); err != nil {
+		return err
 	}
-	return fmt.Errorf("the last entry that both have is %s", fork.Name)
+	for _, t := range s.from.Line().Turns {
+		if t.Promotion != promotion {
+			continue
+		}
+		r, err := s.own.Read(ctx, t.Zero.Name)
+		if err == nil {
+			_, _, err = s.log.Append(ctx, history.ClosedFor(r.Entry, s.there.Hint().Head))
+		}
+		return err
+	}
+	return fault.New(fault.Gap, "%s does not have the promotion %s", s.own, promotion).Keeping("nothing was sent").
+		Remedy("ship from a repository that has this promotion")
 }

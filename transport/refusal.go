@@ -1,0 +1,83 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/hintfacts"
+)
+
+// stop ends the run with a verdict, or begins the target anew when it holds another history and the operator has said
+// so.
+func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err error) {
+	if s.Anew && isOther(v) {
+		return false, s.beginAnew(ctx)
+	}
+	if err := auditstate.ChangeBehind(ctx, v, s.target, s.Repository); err != nil {
+		return true, fault.New(nil, "").Because(err).Keeping("nothing was written there")
+	}
+	if v.Rule == history.WentBack && s.isSwapped(ctx) {
+		return true, fault.New(fault.Diverged, "%s is the master's repository, and has later backups than its "+
+			"target %s", s.target, s.Repository).Keeping("nothing was written there").
+			Remedy("swap -r and --target: %s", fault.Run("ship", "-r", s.where, "--target", s.Repository))
+	}
+	switch v.Rule {
+	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
+		v.Err = s.fork(ctx)
+		hintfacts.SetOtherHistory(&s.hint, v.Rule)
+	case history.Incomparable:
+		hintfacts.SetOtherHistory(&s.hint, v.Rule)
+	case history.NeedsFull:
+		return true, s.askForFull(ctx, v)
+	}
+	if err = explained(v); err != nil && isOther(v) && v.Rule != history.Unreadable && s.checkAnew() != nil {
+		err = fault.New(nil, "").Because(err).Remedy("compare the two histories: %s\n"+
+			"if that of the target is right, recover from the target or rejoin it\n"+
+			"if that of this repository is right, ship to a new prefix or directory: this target holds only one",
+			fault.Run("log", "-r", s.where))
+	}
+	if err != nil && isOther(v) && v.Rule != history.Unreadable {
+		err = s.orEmptiedRepository(ctx, err)
+	}
+	if err == nil && v.Rule == history.HandedOver {
+		s.Log.Info(v.Text(), "target", s.where)
+	}
+	return true, err
+}
+
+// isSwapped reports whether the source gets its shipments from the target, and has nothing that the target lacks.
+func (s *shipment) isSwapped(ctx context.Context) bool {
+	head := s.from.Line().At
+	there, err := s.log.Read(ctx, head.Name)
+	if err != nil || there.Ref() != head {
+		return false
+	}
+	note, _ := hintfacts.ReadSource(ctx, s.Repository)
+	return note.Repository == s.target.String()
+}
+
+// fork names the entry behind which the histories of the repository and of the target part.
+func (s *shipment) fork(ctx context.Context) error {
+	fork, err := history.ForkPoint(ctx, s.own, s.log, s.from.Line().At, s.hint.Log.Head)
+	switch {
+	case err != nil:
+		return fmt.Errorf("cannot determine where the two histories diverge: %w", err)
+	case fork == (history.Ref{}):
+		return errors.New("the two histories have no entry in common")
+	}
+	return fmt.Errorf("the last entry that both have is %s", fork.Name)
+}
+
+// orEmptiedRepository adds the likely cause to the refusal of another history.
+func (s *shipment) orEmptiedRepository(ctx context.Context, refusal error) error {
+	if !auditstate.OfOwn(s.Repository).WasEmptied(ctx) {
+		return refusal
+	}
+	return fault.New(nil, "").Because(refusal).Remedy("the repository was emptied; if a backup without targets has "+
+		"run since, move its files aside, and continue the history of the target: %s\n%s",
+		fault.Run("backup", "--target", "TARGET"), fault.NextStep(refusal))
+}

@@ -1,0 +1,201 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"slices"
+	"time"
+
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/hintfacts"
+	"zodbrepl/internal/repo/patchstate"
+)
+
+const (
+	// lagLimit is how long an increment may wait on the target before ship warns. A standby polls every few seconds,
+	// but the replay of a full takes minutes.
+	lagLimit = 10 * time.Minute
+	// seenEvery is how often ship looks at the standbys of a target that gets nothing new.
+	seenEvery = 10 * time.Minute
+)
+
+// Lag counts the entries that were on the target before this run and that a standby had not applied. Nearly all
+// entries are increments.
+type Lag struct {
+	Host       string `json:"host"`
+	Data       string `json:"data"`
+	Increments int    `json:"behind_count"`
+	// Since is when the oldest of them was made. If the clock was ahead then, it is when the first was made of those
+	// after it whose time can be right; zero: there is none yet.
+	Since time.Time `json:"behind_since,omitzero"`
+}
+
+// standbyCheck reads the statuses of a target's standbys at the end of a shipment.
+type standbyCheck struct {
+	route    route
+	own      *history.Log    // of the repository
+	from     history.Sight   // of own
+	before   history.Ref     // the last entry of the target when the run began
+	news     repository.News // of a bucket, when the run began
+	isQuiet  bool            // see shipment.readNews
+	isForced bool            // the statuses are read even if the last check is recent
+	findings bool            // see ShipOptions.Findings
+}
+
+// standbyReport is what a standbyCheck has found. It may be incomplete after an error.
+type standbyReport struct {
+	statuses []repository.StandbyStatus
+	lags     []Lag
+}
+
+// readStatuses reads the statuses of the standbys that follow the target, and warns of those that do not.
+func (c standbyCheck) readStatuses(ctx context.Context, hint *hints.Hint) (report standbyReport, err error) {
+	isRecent := c.isQuiet || !c.route.storesObjects() && time.Since(hint.Seen).Abs() < seenEvery
+	isDue := c.isForced || !isRecent
+	if !isDue && (!c.findings || c.isQuiet) {
+		return report, nil
+	}
+	statuses, problems, err := c.statuses(ctx, hint)
+	if err != nil && !isDue { // the run at which they are due reports it
+		return report, ctx.Err()
+	} else if err != nil {
+		return report, err
+	}
+	if isDue { // otherwise an idle shipment writes nothing
+		hint.Seen = time.Now().UTC().Truncate(time.Second)
+	}
+	for _, p := range problems {
+		isNew := hintfacts.Warnings(hint).IsNew(p.File, fault.IdentityOf(p))
+		c.route.logger.Log(ctx, warnIf(isNew), "a standby status cannot be read", "target", c.route.where, "err", p)
+	}
+	report.statuses = statuses
+	hint.Older = slices.ContainsFunc(statuses, func(a repository.StandbyStatus) bool {
+		return a.IsOlder() && (a.IsStandby() || a.Epoch > hint.Log.Head.Epoch)
+	})
+	var master history.Epoch
+	if n := len(c.from.Epochs); n > 0 {
+		master = c.from.Epochs[n-1]
+	}
+	isMaster := func(a repository.StandbyStatus) bool { // its status from when it was a standby
+		return a.Node == master.Node || a.Host == master.Host && a.Data == master.Path
+	}
+	hintfacts.SetPatchObstacle(hint, patchstate.Obstacle(c.route.target, statuses, problems, isMaster))
+	for _, a := range statuses {
+		if isMaster(a) {
+			continue
+		}
+		var lag Lag
+		if a.Lineage == c.from.Lineage && a.Role == "standby" {
+			if lag, err = c.lag(ctx, a); err != nil {
+				return report, err
+			}
+		}
+		if lag.Increments > 0 {
+			report.lags = append(report.lags, lag)
+		}
+		c.warnOf(ctx, hint, a, lag)
+	}
+	return report, nil
+}
+
+// statuses reads the statuses of the target's standbys, in a quiet bucket without a listing.
+func (c standbyCheck) statuses(ctx context.Context,
+	hint *hints.Hint) (all []repository.StandbyStatus, _ []repository.Problem, _ error) {
+	if c.isQuiet {
+		for _, node := range hint.Standbys {
+			if a, err := repository.ReadStandbyStatus(ctx, c.route.target, node); err == nil {
+				all = append(all, a)
+			}
+		}
+		if len(all) == len(hint.Standbys) {
+			return all, nil, nil
+		}
+	}
+	all, problems, err := repository.ReadStandbyStatuses(ctx, c.route.target)
+	hint.News = repository.News{}
+	hint.Standbys = nil
+	if c.route.storesObjects() && err == nil && len(problems) == 0 {
+		hint.News = c.news
+		hint.Sound = false
+		for _, a := range all {
+			hint.Standbys = append(hint.Standbys, a.Node)
+		}
+	}
+	return all, problems, err
+}
+
+// warnOf warns of a standby that does not follow, or lags too long: once, as it may never come back.
+func (c standbyCheck) warnOf(ctx context.Context, hint *hints.Hint, a repository.StandbyStatus, l Lag) {
+	file := "standby/" + a.Node
+	over := "if this standby no longer exists, remove " + file + " from the target"
+	waits := time.Since(l.Since).Abs() // the standby's clock may be ahead
+	level := func(reason string) slog.Level { return warnIf(hintfacts.Warnings(hint).IsNewReason(file, reason)) }
+	switch {
+	case a.Role == "promoted" && !a.IsOlder() && a.Lineage == c.from.Lineage && a.Epoch > c.from.Line().At.Epoch:
+		c.route.logger.Warn("another host was promoted after the master of this repository: on the old master, "+
+			"stop ZEO and the backups, and run zodbrepl rejoin after the first backup of the new master",
+			"target", c.route.where, "host", a.Host, "epoch", a.Epoch)
+	case a.Role == "promoted" && !a.IsOlder():
+		c.route.logger.Log(ctx, level(a.Role), "the former master does not follow yet: run zodbrepl watch there "+
+			"(after a failover, run zodbrepl rejoin first)", "target", c.route.where, "host", a.Host)
+	case a.Condition != "" && a.Condition != "current" && a.Condition != "behind":
+		c.route.logger.Log(ctx, level(a.Condition), "a standby does not follow; "+over, "target", c.route.where,
+			"standby", a.Host, "condition", a.Condition, "reason", a.Message,
+			"next", "on the standby, zodbrepl status shows what to do")
+	case !l.Since.IsZero() && waits > lagLimit:
+		c.route.logger.Log(ctx, level("lags"), "a standby lags: is watch running there? "+over, "target", c.route.where,
+			"standby", a.Host, "increments", l.Increments, "waiting", waits.Round(time.Second),
+			"applied", a.Entry.Name, "tid", a.LastTID)
+	case a.Condition == "behind": // a rejoin has made it a standby, and watch has not followed since
+	default:
+		if hintfacts.Warnings(hint).Has(file) { // whoever got that warning gets its end
+			c.route.logger.Warn("a standby follows again", "target", c.route.where, "standby", a.Host)
+		}
+		hintfacts.Warnings(hint).IsNewReason(file, "")
+	}
+}
+
+// lag compares a standby status with the target as it was when the run began. A standby that has applied nothing
+// lacks the newest chain.
+func (c standbyCheck) lag(ctx context.Context, a repository.StandbyStatus) (Lag, error) {
+	l := Lag{Host: a.Host, Data: a.Data}
+	if c.before == (history.Ref{}) || c.before == a.Entry {
+		return l, nil
+	}
+	timeline, err := c.own.Timeline(ctx, c.before)
+	if err != nil {
+		return l, err
+	}
+	applied := a.Entry.Name
+	if applied == (history.Name{}) && c.from.Chain.Number > 0 {
+		applied = history.Name{Epoch: c.from.Chain.Epoch, Number: c.from.Chain.Number - 1}
+	}
+	for _, end := range timeline {
+		last := end.Name
+		first := last.Zero().Next()
+		if last.Epoch == applied.Epoch {
+			first = applied.Next()
+		}
+		if last.Epoch < applied.Epoch || first.Compare(last) > 0 {
+			continue
+		}
+		for name := first; l.Since.IsZero() && name.Compare(last) <= 0; name = name.Next() {
+			r, err := c.own.Read(ctx, name)
+			switch {
+			case errors.Is(err, fs.ErrNotExist): // retention has removed it
+				l.Since = a.Applied
+			case err != nil:
+				return l, err
+			case !r.Created.After(time.Now()):
+				l.Since = r.Created
+			}
+		}
+		l.Increments += int(c.own.Count(ctx, history.Range{First: first, Last: last}))
+	}
+	return l, nil
+}

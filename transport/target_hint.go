@@ -1,0 +1,72 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"maps"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/repo/hintfacts"
+	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/repo/legacy"
+)
+
+// adoptHint begins with the hint that the last run has left about the target. It refuses a target whose key= is
+// missing or misplaced.
+func (s *shipment) adoptHint(ctx context.Context, recalled hints.Hint, hasLastRunDied bool) error {
+	if err := refuseForgottenKey(s.where, recalled.Exclusive); err != nil {
+		return err
+	}
+	s.hint = recalled
+	s.sent = recalled.Log.Head
+	s.hadBackups = s.sent != history.Ref{}
+	if !s.hadBackups {
+		if err := keyinput.RefuseStray(ctx, s.target, s.where); err != nil {
+			return err
+		}
+	}
+
+	hintfacts.SetWantsPatches(&s.hint, wantsPatches(s.where, s.Patches))
+	s.hint.Unswept = recalled.Unswept || hasLastRunDied
+	// A host of the first release writes no entry when it is promoted. Only a listing of the log shows that.
+	if s.hint.Older || s.hint.Migrated && legacy.MayBeOvertaken(ctx, s.target, s.hint.Log.Head.Epoch) {
+		s.hint.Log = history.Hint{}
+	}
+	return nil
+}
+
+// noteOutcome updates the hint after a run that began with recalled and ended with err.
+func (s *shipment) noteOutcome(recalled hints.Hint, err error) {
+	if !s.hint.Migrated && legacy.WasMigrated(s.target) {
+		s.hint.Migrated = true
+		s.hint.Older = s.hint.Older || err != nil // after a failure, the statuses may not have been read
+	}
+	if errors.Is(err, backend.ErrNotExclusive) {
+		s.hint.Exclusive = ""
+	}
+	if err != nil { // the next run completes what this one has not
+		s.hint.Log = history.Hint{}
+		if s.sent != (history.Ref{}) {
+			s.hint.Log = recalled.Log
+		}
+	}
+}
+
+// isWorthSaving reports whether a run has changed the hint about a target. An idle shipment writes nothing.
+func isWorthSaving(h, recalled hints.Hint) bool {
+	return h.Log.Head != recalled.Log.Head ||
+		h.Exclusive != recalled.Exclusive ||
+		h.Seen != recalled.Seen ||
+		h.Unswept != recalled.Unswept ||
+		h.Older != recalled.Older ||
+		h.Migrated != recalled.Migrated ||
+		h.Names != recalled.Names ||
+		h.Undamaged != recalled.Undamaged ||
+		h.NamesEpoch != recalled.NamesEpoch ||
+		h.News != recalled.News ||
+		h.Sound != recalled.Sound ||
+		h.EarlierBlobs != recalled.EarlierBlobs ||
+		!maps.Equal(h.Told, recalled.Told)
+}
