@@ -93,8 +93,8 @@ func TestVerifyOfAStandbyThatLagsFindsOnlyWhatItHasLost(t *testing.T) {
 }
 
 func TestAnIdleLiveBackupAuditsItsTargets(t *testing.T) {
-	defer func(usual time.Duration) { auditor.AuditEvery = usual }(auditor.AuditEvery)
-	auditor.AuditEvery = 10 * time.Millisecond
+	defer func(usual time.Duration) { auditor.Interval = usual }(auditor.Interval)
+	auditor.Interval = 10 * time.Millisecond
 	s := newOffsite(t, "bucket")
 	s.backup()
 	lost := s.stored("/blobs/../")[0]
@@ -242,8 +242,8 @@ func TestALossThatNoCopyHasCanBeGivenUpOnAnyTarget(t *testing.T) {
 }
 
 func TestAnIdleWatchAuditsItsBlobsAndTheMasterShowsIt(t *testing.T) {
-	defer func(usual time.Duration) { auditor.AuditEvery = usual }(auditor.AuditEvery)
-	auditor.AuditEvery = 10 * time.Millisecond
+	defer func(usual time.Duration) { auditor.Interval = usual }(auditor.Interval)
+	auditor.Interval = 10 * time.Millisecond
 	s := newOffsite(t, "directory")
 	s.backup()
 	status := s.expand("status A -r repo --target WRITE")

@@ -91,7 +91,7 @@ func (b *backup) runLive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer auditor.AuditBeside(ctx, func(ctx context.Context) { b.audit.Turn(ctx) })()
+	defer auditor.InBackground(ctx, func(ctx context.Context) { b.audit.Turn(ctx) })()
 	end := daemon.LookOutLive(ctx, b.out.Notifier, observer, log)
 	if err = b.awaitNewSite(ctx, observer.Moved); err == nil {
 		err = live.Run(ctx, o)

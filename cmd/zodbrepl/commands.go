@@ -12,6 +12,6 @@ func init() {
 		drillCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
 		lsCommand(), showCommand(), dumpCommand(), duCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
-		setup.InitCommand(), keygenCommand(), configCommand(), versionCommand(),
+		setup.Command(), keygenCommand(), configCommand(), versionCommand(),
 	)
 }

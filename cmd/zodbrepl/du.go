@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
@@ -62,7 +63,7 @@ func runDu(ctx context.Context, o *duOptions, out *ui.Console) error {
 	if err != nil {
 		return err
 	}
-	return out.Answer(u, &u.Answer, func(w io.Writer, t *ui.Table) { printUsage(w, t, u) })
+	return render.ReportAnswer(out, u, &u.Answer, func(w io.Writer, t *ui.Table) { printUsage(w, t, u) })
 }
 
 func printUsage(w io.Writer, t *ui.Table, u browse.Usage) {

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
@@ -80,7 +81,7 @@ func runDump(ctx context.Context, o *dumpOptions, out *ui.Console) (err error) {
 	} else if o.Output == "" {
 		out = &ui.Console{Stdout: out.Stderr}
 	}
-	return out.Answer(res, &res.Answer, func(w io.Writer, _ *ui.Table) { printDump(w, res) })
+	return render.ReportAnswer(out, res, &res.Answer, func(w io.Writer, _ *ui.Table) { printDump(w, res) })
 }
 
 func printDump(w io.Writer, r browse.Dumped) {

@@ -13,6 +13,10 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/config"
 )
 
+func variableOf(s app.Setting) string {
+	return "ZODBREPL_" + strings.ToUpper(strings.ReplaceAll(s.Name, "-", "_"))
+}
+
 func TestEverySettingCanComeFromAFile(t *testing.T) {
 	t.Chdir(t.TempDir())
 	example, err := config.Parse("example", []byte(fullExample()), app.SettingNames())
@@ -20,7 +24,7 @@ func TestEverySettingCanComeFromAFile(t *testing.T) {
 	for _, s := range app.Settings {
 		want := example.Storages[0].Settings[s.Name].Values
 		require.NoError(t, os.WriteFile(s.Name, []byte(strings.Join(want, "\r\n")+"\r\n"), 0o600))
-		t.Setenv(s.VariableName()+"_FILE", s.Name)
+		t.Setenv(variableOf(s)+"_FILE", s.Name)
 		if s.Name == "key" { // the file is the key
 			want = []string{s.Name}
 		}
@@ -39,7 +43,7 @@ func TestAWrongFileOfAVariableIsAnErrorWithoutItsContent(t *testing.T) {
 		{"WEBHOOK", "hush", "", "no such file"},
 		{"WEBHOOK", ".", "", "not a regular file"},
 		{"WEBHOOK", "f", "hush\x00", "not a text file"},
-		{"WEBHOOK", "f", strings.Repeat("hush", app.MaxValueFile), "more than 65536 bytes"},
+		{"WEBHOOK", "f", strings.Repeat("hush", 65536), "more than 65536 bytes"},
 		{"CODEC", "f", "hush", "not valid"},
 		{"HTTP", "f", "hush", "not valid"},
 		{"TARGETS", "f", "hush://x", "not valid"},
@@ -72,7 +76,7 @@ func TestOptionsSettingsAndVariablesHaveOneSyntax(t *testing.T) {
 			}
 			check := func(line, variable string, args ...string) {
 				require.NoError(t, os.WriteFile("z", []byte("data: /d\nrepository: /r\n"+line), 0o600))
-				t.Setenv(s.VariableName(), variable)
+				t.Setenv(variableOf(s), variable)
 				l, err := app.Parse(append([]string{"zodbrepl", "backup", "--config=z"}, args...), io.Discard, io.Discard)
 				require.NoError(t, err)
 				v, err := l.Command.NewValues(l.Given...)
@@ -92,7 +96,7 @@ func TestTheKindOfEverySettingIsThatOfItsOption(t *testing.T) {
 	for _, s := range app.Settings {
 		f := flagOfSetting(s)
 		usage, placeholder := app.UsageOf(f)
-		require.Equal(t, app.IsTimeFlag(f), app.HasWord(app.DurationSettings, s.Name), s.Name)
+		require.Equal(t, isTimeFlag(f), app.HasWord(app.DurationSettings, s.Name), s.Name)
 		require.Equal(t, placeholder == "AGE", app.HasWord(app.AgeSettings, s.Name), s.Name)
 		require.Equal(t, placeholder == "AGE", strings.Contains(usage, app.InMonths), s.Name)
 		require.Equal(t, app.HasWord("DIR FILE PATH DATA.FS REPOSITORY TARGET", placeholder) ||

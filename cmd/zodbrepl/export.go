@@ -128,12 +128,12 @@ func runExport(ctx context.Context, o *exportOptions, out *ui.Console) error {
 			err = run(nil, at)
 		}
 	case e.RemovedIn != 0:
-		err = copysearch.WithValue(&o.Common, ctx, moment.Value{TID: e.RemovedIn, Before: true}, out, run)
+		err = copysearch.WithValue(ctx, &o.Common, moment.Value{TID: e.RemovedIn, Before: true}, out, run)
 	case o.at != "":
-		err = copysearch.WithMoment(&o.Common, ctx, o.at, out, run)
+		err = copysearch.WithMoment(ctx, &o.Common, o.at, out, run)
 	default:
 		e.Seen = &restore.Seen{}
-		err = copysearch.FromAnyCopy(&o.Common, ctx, progress, run)
+		err = copysearch.FromAnyCopy(ctx, &o.Common, progress, run)
 	}
 	if res.Objects == 0 {
 		return err

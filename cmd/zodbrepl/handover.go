@@ -56,7 +56,7 @@ again.`,
 		Use:        site.Ships,
 		Is:         app.Hooked | app.Notifies | app.ChangesRole,
 		SelectedBy: "target blobs",
-		Unchanged:  app.NoLoss,
+		Unchanged:  noLoss,
 		Grace:      3, // it withdraws its offer
 		Settings:   "patches data repository targets:target blobs no-blobs blob-link" + app.PlaceSettings,
 		Options:    func() app.Options { return &handoverOptions{} },

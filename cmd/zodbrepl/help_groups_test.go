@@ -2,7 +2,6 @@ package main
 
 import (
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -54,7 +53,7 @@ func TestTheShortHelpFitsAScreen(t *testing.T) {
 			require.Empty(t, stderr)
 			require.LessOrEqual(t, strings.Count(stdout, "\n"), 24, stdout)
 			for line := range strings.SplitSeq(stdout, "\n") {
-				require.LessOrEqual(t, len([]rune(line)), app.HelpWidth, line)
+				require.LessOrEqual(t, len([]rune(line)), helpWidth, line)
 			}
 			for _, part := range []string{c.Usage, "Usage:\n   zodbrepl " + c.Name, "Example:\n   zodbrepl " + c.Name,
 				"\nzodbrepl " + c.Name + " --help shows"} {
@@ -78,9 +77,6 @@ func TestTheFullHelpHasEveryOptionInOneGroup(t *testing.T) {
 			names := []string{"help"}
 			for _, f := range flagsOf(c) {
 				names = append(names, f.Names()[0])
-				groups := slices.DeleteFunc(slices.Clone(app.OptionGroups),
-					func(g app.Group) bool { return !g.Has(c, f) })
-				require.LessOrEqual(t, len(groups), 1, f.Names())
 			}
 			_, help, _ := runHere(t, c.Name, "--help")
 			require.ElementsMatch(t, names, matches(optionName, help))
@@ -104,15 +100,6 @@ func TestTheGroupsHaveOnlyOptionsThatExist(t *testing.T) {
 	}
 	for _, g := range app.OptionGroups {
 		require.Subset(t, all, strings.Fields(g.Names), g.Title)
-	}
-}
-
-// The time to start is most of a backup that finds nothing new.
-func TestACommandThatRunsPreparesNoHelp(t *testing.T) {
-	for _, c := range withOwnHelp() {
-		args := append([]string{"zodbrepl", c.Name}, required[c.Name]...)
-		require.Equal(t, app.NoHelp, app.AskedHelp(args))
-		require.Empty(t, c.ForParser(&app.CommandLine{}, app.AskedHelp(args)).CustomHelpTemplate)
 	}
 }
 

@@ -13,12 +13,16 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 )
+
+// helpWidth is the number of columns of a small terminal.
+const helpWidth = 80
 
 // required are the options that a command cannot do without, with values.
 var required = map[string][]string{
@@ -53,6 +57,14 @@ func commands() []*app.Command {
 
 func flagsOf(c *app.Command) []cli.Flag { return c.FlagsOf(c.Options()) }
 
+// isLike reports whether a flag has the same type of value as an example, which is a cli.GenericFlag.
+func isLike(f, example cli.Flag) bool {
+	g, ok := f.(*cli.GenericFlag)
+	return ok && reflect.TypeOf(g.Value) == reflect.TypeOf(example.(*cli.GenericFlag).Value)
+}
+
+func isTimeFlag(f cli.Flag) bool { return isLike(f, app.TimeFlag(new(time.Duration), "", 0, "")) }
+
 // runHere runs a command in an empty directory and returns what came of it. Help, and a command line that is refused,
 // must leave nothing there.
 func runHere(t *testing.T, args ...string) (code int, stdout, stderr string) {
@@ -85,7 +97,7 @@ func TestHelpHasAnExampleAndTheExitCodes(t *testing.T) {
 				doc := f.(cli.DocGenerationFlag)
 				require.NotEmpty(t, doc.GetUsage(), "%s", f.Names())
 				require.Regexp(t, "(?m)^   (-[a-zA-Z], |    )--"+f.Names()[0]+"( |$)", stdout)
-				if g, ok := f.(*cli.GenericFlag); ok && reflect.TypeOf(g.Value) == reflect.TypeFor[*app.List]() {
+				if isLike(f, app.ListFlag(nil, "", "")) {
 					require.Contains(t, doc.GetUsage(), "may be repeated")
 				}
 			}
@@ -111,33 +123,9 @@ func checkHelp(t *testing.T, vague *regexp.Regexp, args ...string) {
 	code, stdout, _ := runHere(t, args...)
 	require.Zero(t, code)
 	for _, line := range strings.Split(stdout, "\n") {
-		require.LessOrEqual(t, len([]rune(line)), app.HelpWidth, "%s: %s", args, line)
+		require.LessOrEqual(t, len([]rune(line)), helpWidth, "%s: %s", args, line)
 	}
 	require.Empty(t, vague.FindAllString(strings.Join(strings.Fields(stdout), " "), -1), "%s", args)
-}
-
-func TestAnOptionHelpIsWrappedBesideItsName(t *testing.T) {
-	for name, c := range map[string]struct {
-		flag cli.Flag
-		want string
-	}{
-		"a short name": {&cli.StringFlag{Name: "data", Aliases: []string{"f"}, Usage: "the live `DATA.FS`"},
-			"   -f, --data DATA.FS           the live DATA.FS\n"},
-		"a text of several lines": {&cli.StringFlag{Name: "at", Usage: "the `M` " + strings.Repeat("word ", 12)},
-			"       --at M                   the M word word word word word word word word\n" +
-				strings.Repeat(" ", 32) + "word word word word\n"},
-		"a name that is too long for its column": {&cli.StringSliceFlag{Name: "refuse-if-address",
-			Usage: "this `ADDRESS`"},
-			"       --refuse-if-address ADDRESS\n" + strings.Repeat(" ", 32) + "this ADDRESS\n"},
-		"a default": {&cli.StringFlag{Name: "nice", Value: "low", Usage: "x"},
-			"       --nice                   x (default: low)\n"},
-		"no default": {&cli.IntFlag{Name: "jobs", Usage: "x"}, "       --jobs                   x\n"},
-		"not set":    {&cli.BoolFlag{Name: "full", Usage: "x"}, "       --full                   x\n"},
-		"its own text": {&cli.IntFlag{Name: "n", Usage: "x", DefaultText: "all"},
-			"       --n                      x (default: all)\n"},
-	} {
-		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, app.OptionHelp(c.flag)) })
-	}
 }
 
 // The example of a help text names options that there are, and passes as a command line.
@@ -146,9 +134,7 @@ func TestExamplesAreCommandLines(t *testing.T) {
 	require.NoError(t, err)
 	defer taken.Close()
 	for _, c := range commands() {
-		_, rest, _ := strings.Cut(c.Description(), "Example:\n")
-		examples, _, _ := strings.Cut(rest, "\n\nExit codes:")
-		for _, line := range strings.Split(strings.ReplaceAll(examples, "\\\n", ""), "\n") {
+		for _, line := range strings.Split(strings.ReplaceAll(c.Example, "\\\n", ""), "\n") {
 			args := regexp.MustCompile(`'[^']*'|\S+`).FindAllString(strings.TrimSpace(line), -1)
 			t.Run(strings.Join(args, " "), func(t *testing.T) {
 				require.Equal(t, []string{"zodbrepl", c.Name}, args[:2])
@@ -203,7 +189,7 @@ func TestAWrongCommandLineIsRefusedBeforeAnythingIsDone(t *testing.T) {
 		})
 		for i := 1; i < len(good); i++ {
 			name, _, _ := strings.Cut(good[i], "=")
-			if !app.IsOption(name) && c.Takes(arguments-1) {
+			if !strings.HasPrefix(name, "-") && c.Takes(arguments-1) {
 				continue
 			}
 			t.Run(fmt.Sprintf("%s without %s", c.Name, name), func(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/cmd/zodbrepl/internal/setup"
+	"zodbrepl/cmd/zodbrepl/internal/app"
 )
 
 // Without these capabilities, root is denied as on NFS with root_squash.
@@ -42,7 +42,7 @@ func TestInitContinuesAsTheOwnerWhereRootIsDenied(t *testing.T) {
 			require.Regexp(t, c.want, string(out))
 			fi, err := os.Stat(a.path("z"))
 			require.NoError(t, err)
-			require.Zero(t, setup.UidOf(fi), "the rest runs as root")
+			require.Zero(t, app.UIDOf(fi), "the rest runs as root")
 		})
 	}
 }

@@ -16,8 +16,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/sshtest"
 )
@@ -191,40 +189,4 @@ func TestInitKeepsAFileThatAppearsMeanwhile(t *testing.T) {
 	args := []string{"zodbrepl", "init", writeZEOConf(t, dir, dir+"/a.fs"), "-r", dir + "/repo", "-o", path}
 	require.Equal(t, 1, reviewed(ctx, args, io.Discard, io.Discard))
 	require.Equal(t, "# mine", typeCommand(t, "cat "+path))
-}
-
-func TestInitWritesAnyPathOrRefusesIt(t *testing.T) {
-	for path, works := range map[string]bool{"/a, /b": true, "/a: [b] #c": true, "/\n\t\x1b\\\"'": true,
-		"/é\u2028\u0085\ufeff😀 ": true, "/latin\xe9": false, "/${PATH}": false} {
-		s := setup.Setup{}
-		s.Config, s.SiteConfig = t.TempDir()+"/z.yaml", path
-		s.Databases = []*setup.InitDatabase{{Name: "null", Data: path, Repository: path, Targets: []string{path}}}
-		_, file, err := s.Addition([]byte("nice: idle"))
-		if require.Equal(t, works, err == nil, "%q: %v", path, err); works {
-			require.Equal(t, []string{path}, file.Storages[0].Settings["targets"].Values)
-		}
-	}
-}
-
-func TestInitSuggestsTheUnitsOnlyWhereTheyWork(t *testing.T) {
-	fi, err := os.Stat("/")
-	require.NoError(t, err)
-	for _, c := range []struct{ config, owner, data, obstacle string }{
-		{app.DefaultConfig, "zope", "/srv/Data.fs", ""},
-		{"/srv/z.yaml", "zope", "/srv/Data.fs", "ZODBREPL_CONFIG=/srv/z.yaml"},
-		{app.DefaultConfig, "plone", "/srv/Data.fs", "User=plone"},
-		{app.DefaultConfig, "zope", "/home/zope/Data.fs", "protects /home"},
-	} {
-		s := setup.Setup{InitOptions: &setup.InitOptions{}}
-		s.Config = c.config
-		s.Databases = []*setup.InitDatabase{{Name: "main", Data: c.data, Owner: setup.DataOwner{File: fi, Name: c.owner}}}
-		s.AddSteps(true)
-		require.Equal(t, c.obstacle == "", s.Here[0].Commands[0] == "systemctl enable --now zodbrepl-live@main")
-		for i, job := range []string{"verify", "drill"} {
-			line := s.Here[2+i].Commands[0]
-			require.Contains(t, line, job)
-			require.Equal(t, c.obstacle == "", line == "systemctl enable --now zodbrepl-"+job+".timer")
-		}
-		require.Contains(t, strings.Join(s.Warnings, ""), c.obstacle)
-	}
 }

@@ -105,7 +105,7 @@ func runInspect(ctx context.Context, o *inspectOptions, out *ui.Console) error {
 		if err != nil {
 			return fault.New(fault.Usage, "inspect: --oid").Because(err)
 		}
-		in.Oids = append(in.Oids, oid)
+		in.OIDs = append(in.OIDs, oid)
 	}
 	f, kept, closer, err := diff.OpenData(o.Arguments[0])
 	if err != nil {

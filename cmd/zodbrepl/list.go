@@ -66,7 +66,7 @@ func runList(ctx context.Context, o *listOptions, out *ui.Console) error {
 		return err
 	}
 	if !o.IsRepositoryTyped && len(c.Stored) > 0 {
-		newer := copysearch.SearchBeside(&o.Common, source, out.Logger()).Ahead(ctx)
+		newer := copysearch.CopyAhead(ctx, &o.Common, source, out.Logger())
 		if newer != nil && newer.Epoch > c.Past.Head.Epoch {
 			out.Logger().Warn("the repository ends at a failover or handover: another copy has the later backups",
 				"repository", source, "target", newer, "next", fault.Run("list", "-r", newer.Argument()).Step())

@@ -150,21 +150,21 @@ func (o *objectOptions) look(ctx context.Context, p *ui.StepProgress, isSearch b
 		r.Seen = &restore.Seen{}
 	}
 	if o.at == "" && r.Data != "" { // no other copy is asked unless it is needed
-		err = copysearch.WithOwn(&o.Common, ctx, r.Log, run)
+		err = copysearch.WithOwn(ctx, &o.Common, r.Log, run)
 		if r.Data = ""; !isSearch || !copysearch.MayBeElsewhere(err) && !errors.Is(err, browse.ErrUnsearched) ||
 			o.DB.OtherCopies(app.ShortPatience) == nil {
 			return err
 		}
 	}
 	if searched := fmt.Sprint(r.Repository); isSearch {
-		return copysearch.FromAnyCopy(&o.Common, ctx, p, func(source backend.Place, at restore.Moment) error {
+		return copysearch.FromAnyCopy(ctx, &o.Common, p, func(source backend.Place, at restore.Moment) error {
 			if source.String() == searched {
 				return err
 			}
 			return run(source, at)
 		})
 	}
-	if err = copysearch.WithValue(&o.Common, ctx, v, p.Out, run); !isAsked && r.Data != "" && v.HasTIDs() {
+	if err = copysearch.WithValue(ctx, &o.Common, v, p.Out, run); !isAsked && r.Data != "" && v.HasTIDs() {
 		if live := run(nil, app.MomentOf(v)); !errors.Is(live, fault.Gap) {
 			return live
 		}

@@ -71,7 +71,7 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	for i, r := range l.Removed {
 		l.Removed[i].Command = o.suggest(advisor, restoring(r), r.Origin)
 	}
-	return out.Answer(l, &l.Answer, func(w io.Writer, _ *ui.Table) { printRemovals(w, l.Removed) })
+	return render.ReportAnswer(out, l, &l.Answer, func(w io.Writer, _ *ui.Table) { printRemovals(w, l.Removed) })
 }
 
 // itemPrinter prints a listing in parts: a BTree may have millions of items.
@@ -99,7 +99,7 @@ func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
 	}
 	t := p.out.NewTable()
 	if t.IsRight = []int{2}; isFirst {
-		ui.PrintMoment(t.W, a)
+		render.PrintMoment(t.W, a)
 		t.Add("NAME", "TYPE", "SIZE", "CHANGED", "BY", "TITLE")
 	}
 	for _, item := range items {
@@ -110,7 +110,7 @@ func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
 		if c := item.LastChange; c != nil {
 			changed, user = ui.LocalTime(c.Time), cmp.Or(c.User, "-")
 		}
-		t.Add(name, cmp.Or(item.Type, "(unreadable)"), ui.SizeText(item.Size), changed, user, item.Title)
+		t.Add(name, cmp.Or(item.Type, "(unreadable)"), render.SizeText(item.Size), changed, user, item.Title)
 	}
 	return t.Flush()
 }
@@ -119,7 +119,7 @@ func (p *itemPrinter) end(l browse.Listing) error {
 	if !p.out.JSON || p.count == 0 {
 		return p.out.Report(l, func(w io.Writer) {
 			fmt.Fprintln(w, fault.Count(p.count, "item"))
-			ui.PrintCaveats(w, &l.Answer)
+			render.PrintCaveats(w, &l.Answer)
 		})
 	}
 	var text bytes.Buffer
@@ -154,11 +154,11 @@ func printRemovals(w io.Writer, all []browse.Removal) {
 		plain.Fprintf(w, "%s (%s)\n", graph.Typable(cmp.Or(r.Path, r.Name)), typeAndTitle(r.Item))
 		switch {
 		case r.IsMoved:
-			plain.Fprintf(w, "  left this folder at %s, and still exists; to find it:\n", ui.ChangeText(r.By))
+			plain.Fprintf(w, "  left this folder at %s, and still exists; to find it:\n", render.ChangeText(r.By))
 		case r.By.TID == 0:
-			plain.Fprintf(w, "  removed after %s; it is not known when or by whom\n", render.TIDClock(r.LastTID))
+			plain.Fprintf(w, "  removed after %s; it is not known when or by whom\n", ui.LocalTIDTime(r.LastTID))
 		default:
-			plain.Fprintf(w, "  removed at %s\n", ui.ChangeText(r.By))
+			plain.Fprintf(w, "  removed at %s\n", render.ChangeText(r.By))
 		}
 		plain.Fprintf(w, "  %s\n", r.Command)
 	}

@@ -102,8 +102,3 @@ func TestACommandAfterItsOptionsKeepsItsOwnRules(t *testing.T) {
 	assert.Equal(t, of("zodbrepl backup --live"), of("zodbrepl --live backup"))
 	assert.Equal(t, of("zodbrepl repozo"), of("repozo -v watch"))
 }
-
-func TestAnArgumentInBracketsIsOptional(t *testing.T) {
-	c := app.Command{Arguments: []string{"A", "[B|C]"}}
-	require.Equal(t, []bool{false, true, true, false}, []bool{c.Takes(0), c.Takes(1), c.Takes(2), c.Takes(3)})
-}

@@ -25,6 +25,9 @@ import (
 	"zodbrepl/transport"
 )
 
+// noLoss is true after any failure of a command that may change the role of a host.
+const noLoss = "no transaction of Data.fs was lost"
+
 func promoteCommand() *app.Command {
 	return &app.Command{
 		Name:  "promote",
@@ -56,7 +59,7 @@ connect until its cache file is removed.`,
 		Use:        site.Follows | site.Promotes | site.Decrypts,
 		Is:         app.Hooked | app.Notifies | app.ChangesRole,
 		SelectedBy: "blobs",
-		Unchanged:  app.NoLoss,
+		Unchanged:  noLoss,
 		Settings:   "data from blobs exec drain-limit" + app.PlaceSettings,
 		Options:    func() app.Options { return &promoteOptions{} },
 		Run:        app.EachWithResult(runPromote),
@@ -136,7 +139,7 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 	if o.DryRun {
 		known = "this host has a known fault"
 	}
-	rescue, isForPerson := "", ui.IsTerminal(out.Stdout) && !out.JSON && render.IsUnusual(res)
+	rescue, isForPerson := "", ui.IsTerminal(out.Stdout) && !out.JSON && render.IsUnusualPromotion(res)
 	for _, f := range finding.Open(ctx, p.Data, nil).All() {
 		if f.Kind == finding.AbandonedTransactions && isForPerson && res.Unapplied > 0 { // the report counts them
 			rescue = fault.Next(f.Err())
@@ -180,7 +183,7 @@ func printPromotionPlan(w io.Writer, r standby.PromoteResult) {
 	plain.Fprintf(w, "%s would become the master in epoch %d, after transaction %s (%s); %s to apply\n", r.Data,
 		r.Epoch, r.LastTID, ui.TimeText(r.LastTime), fault.Count(r.Applied, "increment"))
 	if r.Blobs == nil {
-		render.PrintBlobs(w, r)
+		render.PrintBlobCheck(w, r)
 	}
 	if len(r.Missing) > 0 {
 		printMissing(w, r)
@@ -216,7 +219,7 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 				"server now, and run zodbrepl rejoin there\n", r.Replaced)
 		}
 	}
-	render.PrintBlobs(w, r)
+	render.PrintBlobCheck(w, r)
 	if r.Handover {
 		return
 	}

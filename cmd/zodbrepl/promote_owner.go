@@ -14,7 +14,6 @@ import (
 	"syscall"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/keyinput"
@@ -30,11 +29,11 @@ func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (
 		return res, refusal
 	}
 	fi, err := os.Stat(p.Data)
-	if err != nil || !setup.DataOwnerOf(fi).IsImpersonated() {
+	if err != nil || !app.OwnerOf(fi).IsImpersonated() {
 		return res, refusal
 	}
 	p.Log.Info("root may not read the repository: continuing as the owner of Data.fs", "repository", p.Source)
-	if res, err = promoteAs(ctx, setup.DataOwnerOf(fi), p, from); err != nil {
+	if res, err = promoteAs(ctx, app.OwnerOf(fi), p, from); err != nil {
 		return res, fault.New(nil, "promote as the owner of Data.fs has failed too (%v)", err).Because(refusal)
 	}
 	if p.Exec != "" && !p.DryRun {
@@ -46,7 +45,7 @@ func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (
 
 // promoteAs starts a process, because the ids of this one cannot be changed back while a thread hangs in a mount.
 // That process reads no configuration.
-func promoteAs(ctx context.Context, owner setup.DataOwner, p standby.PromoteOptions, from site.Address) (
+func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, from site.Address) (
 	res standby.PromoteResult, err error) {
 	key, isPiped, _ := keyinput.FromPipe(from.Key) // it has opened the repository
 	if isPiped {

@@ -98,7 +98,7 @@ func (d dailyPrune) prune(ctx context.Context, where site.Address, limit *time.T
 	limited, cancel := clock.Within(ctx, auditor.HealLimit)
 	d.audit.Turn(limited)
 	cancel()
-	out := app.Notifying(*d.out, ctx, o, false) // the output passes the filter of the other command
+	out := app.Notifying(ctx, *d.out, o, false) // the output passes the filter of the other command
 	o.targets, o.limit = d.after.DB.Targets, limit
 	o.brief, o.origin, out.Stdout, out.JSON = limit != nil, d.after.DB.Repository, io.Discard, false
 	return app.WithHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })

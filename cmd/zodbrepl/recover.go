@@ -174,7 +174,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *ui.Console) (any, e
 	}
 	o.HasOneAttempt = toStdout || o.unverified || o.SkipMissingBlobs && !o.BlobLink
 	var res restore.RecoverResult
-	err = copysearch.WithValue(&o.Common, ctx, at, out, func(source backend.Place, at restore.Moment) (err error) {
+	err = copysearch.WithValue(ctx, &o.Common, at, out, func(source backend.Place, at restore.Moment) (err error) {
 		r.Source, r.At = source, at
 		res, err = o.recoverWith(ctx, r, out)
 		return err

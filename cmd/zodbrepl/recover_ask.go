@@ -41,7 +41,7 @@ func (o *recoverOptions) isAsking(out *ui.Console) bool {
 // is asked for again.
 func (o *recoverOptions) askMoment(ctx context.Context, out *ui.Console) (at moment.Value, err error) {
 	w, m := out.ResultWriter(), restore.Moments{}
-	err = copysearch.WithValue(&o.Common, ctx, moment.Value{Latest: true}, out, func(source backend.Place, _ restore.Moment) (err error) {
+	err = copysearch.WithValue(ctx, &o.Common, moment.Value{Latest: true}, out, func(source backend.Place, _ restore.Moment) (err error) {
 		m, err = restore.FindMoments(ctx, source, shownMoments)
 		return err
 	})

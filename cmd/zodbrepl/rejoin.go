@@ -11,7 +11,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
@@ -61,7 +60,7 @@ or may have been, but cannot be followed yet.`,
 		Use:        site.Follows | site.Decrypts,
 		Is:         app.Hooked | app.Notifies | app.ChangesRole,
 		SelectedBy: "blobs",
-		Unchanged:  app.NoLoss,
+		Unchanged:  noLoss,
 		Settings:   "data from blobs" + app.PlaceSettings,
 		Options:    func() app.Options { return &rejoinOptions{} },
 		Run:        app.EachWithResult(runRejoin),
@@ -127,7 +126,7 @@ func printRejoinBriefly(w io.Writer, r rejoin.Result) {
 	plain.Fprintf(w, "%s is a standby of %s (epoch %d, written by %s, the new master)\n", r.Data, r.Source,
 		r.Epoch, r.Host)
 	plain.Fprintf(w, "removed from Data.fs: %s after %s, which %s never received\n",
-		fault.Count(r.Only.Transactions, "transaction"), render.TIDClock(r.Common.LastTID), r.Host)
+		fault.Count(r.Only.Transactions, "transaction"), ui.LocalTIDTime(r.Common.LastTID), r.Host)
 	plain.Fprintf(w, "  saved in %s\n", r.Saved)
 	if r.SavedBlobs != "" {
 		plain.Fprintf(w, "  blobs saved in %s\n", r.SavedBlobs)

@@ -102,7 +102,7 @@ func (o repozoOptions) errorText(ctx context.Context, err error) string {
 		a.Recovery = &app.RecoveryAdvice{Output: o.output, Blobs: o.blobs,
 			Switches: map[string]bool{"stdout": o.output == ""}}
 	}
-	return "repozo: " + fault.Explain(a.Explain(app.Complete(err, "repozo"))) + "\n"
+	return "repozo: " + fault.Explain(a.Explain(app.CompleteError(err, "repozo"))) + "\n"
 }
 
 // repozo is one run of repozo.

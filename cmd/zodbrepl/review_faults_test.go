@@ -64,7 +64,9 @@ func TestTheReviewFindsEachKindOfFault(t *testing.T) {
 func TestTheReviewSeesTerminalsAndTheJournal(t *testing.T) {
 	var printed excerpt
 	var journal strings.Builder
-	require.Same(t, os.Stdout, ui.FileOf(printed.tee(os.Stdout)))
+	tty, _, end := openTerminal(t)
+	defer end()
+	require.True(t, ui.IsTerminal(printed.tee(tty)))
 	fmt.Fprint(journald.At(printed.tee(journald.Stream{W: &journal}), slog.LevelError), "  next: a\n    b\n")
 	require.Equal(t, "<3>  next: a\n<3>    b\n", journal.String())
 	require.Equal(t, []string{"    b", "a"}, stepsIn(printed.String()))

@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"zodbrepl/cmd/zodbrepl/internal/app"
 )
 
 func inUTF16(ascii string) string {
@@ -60,16 +58,4 @@ func TestSavedConfigurationWithAnErrorDoesNotLoseItsKey(t *testing.T) {
 		saveConfig(t, content)
 		require.Contains(t, s.run(2, "ship -r repo --to TARGET"), "whether the targets are to be encrypted")
 	}
-}
-
-func TestSavedValueMayBeInUTF16OrEndWithSpaces(t *testing.T) {
-	inEmptyDirectory(t)
-	require.NoError(t, os.WriteFile("f", []byte(inUTF16("/a\r\n/b\r\n")), 0o600))
-	values, err := app.ReadValues("f", true)
-	require.NoError(t, err)
-	require.Equal(t, []string{"/a", "/b"}, values)
-	require.NoError(t, os.WriteFile("f", []byte("zstd \n \n"), 0o600))
-	values, err = app.ReadValues("f", false)
-	require.NoError(t, err)
-	require.Equal(t, []string{"zstd"}, values)
 }

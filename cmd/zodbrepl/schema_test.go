@@ -59,7 +59,7 @@ var documents = map[string][]any{
 	"handover": {handover.Result{}},
 	"healthz":  {monitor.Report{}},
 	"index":    {filestorage.FileReport{}},
-	"init":     {setup.InitDocument{}},
+	"init":     {setup.Result{}},
 	"inspect":  {render.DivergedLine{}, render.ShownTransaction{}, render.EndLine{}},
 	"keygen":   {keygenDocument{}},
 	"list":     {repository.Listing{}},
@@ -127,7 +127,7 @@ var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.Veri
 	"main.repairDocument", "repair.Result",
 	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
 	"verify.", "incremental.",
-	"browse.", "look.", "patchstate.", "patching.", "setup.I", "i", "setup.", "",
+	"browse.", "look.", "patchstate.", "patching.", "setup.Result", "initDocument", "setup.", "",
 	"render.C", "c", "render.D", "d", "render.E", "e", "render.S", "s", "render.", "",
 	"catalog.Moment", "restore.Moment",
 	"retention.Result", "incremental.PruneResult", "retention.", "incremental.")

@@ -68,7 +68,7 @@ func (o served) recoverTo(ctx context.Context, data, blobs string) error {
 	if o.Repository == "" {
 		return fault.New(fault.Usage, "serve: --at needs a repository").Remedy("give it with --repository")
 	}
-	return copysearch.WithMoment(&o.Common, ctx, o.at, o.out, func(source backend.Place, at restore.Moment) error {
+	return copysearch.WithMoment(ctx, &o.Common, o.at, o.out, func(source backend.Place, at restore.Moment) error {
 		tell, tellBlobs, done := o.out.SiteProgress("recover")
 		defer done()
 		_, err := restore.Recover(ctx, restore.RecoverOptions{Source: source, Output: data, At: at,

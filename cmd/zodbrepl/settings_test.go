@@ -35,8 +35,8 @@ func commandsOfSetting(s app.Setting) (names []string) {
 }
 
 func flagOfSetting(s app.Setting) cli.Flag {
-	c, option := s.FirstCommand()
-	return app.FindFlag(flagsOf(c), option)
+	c := app.FindCommand(commandsOfSetting(s)[0])
+	return app.FindFlag(flagsOf(c), c.OptionOf(s.Name))
 }
 
 func TestACommandDeclaresOnlySettingsThatExist(t *testing.T) {
@@ -59,7 +59,7 @@ func TestEverySettingIsAnOptionOfOneType(t *testing.T) {
 			if n, ok := f.(app.Needed); ok {
 				f = n.StringFlag
 			}
-			types[fmt.Sprintf("%T %t", f, app.IsTimeFlag(f))] = true
+			types[fmt.Sprintf("%T %t", f, isTimeFlag(f))] = true
 		}
 		require.Len(t, types, 1, s.Name)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/fault"
@@ -64,10 +65,10 @@ func runShow(ctx context.Context, o *showOptions, out *ui.Console) error {
 	if err != nil {
 		return err
 	}
-	return out.Answer(res, &res.Answer, func(w io.Writer, t *ui.Table) {
+	return render.ReportAnswer(out, res, &res.Answer, func(w io.Writer, t *ui.Table) {
 		if item := res.Item; item.LastChange != nil {
 			plain.Fprintf(w, "%s (oid %#x, %s)\nlast changed at %s\n\n", typeAndTitle(item), uint64(item.OID),
-				item.Class, ui.ChangeText(*item.LastChange))
+				item.Class, render.ChangeText(*item.LastChange))
 		}
 		t.KeepsLast = true
 		details(t, res)

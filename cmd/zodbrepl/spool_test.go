@@ -3,9 +3,6 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"io"
-	"math/rand/v2"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -43,30 +40,5 @@ func TestASpooledDocumentHasTheBytesOfTheWholeOne(t *testing.T) {
 		require.NoError(t, ui.PrintSpooled(&got, listing, &listed))
 		require.NoError(t, ui.PrintSpooled(&got, doc, &checks.Spool))
 		require.Equal(t, want.String(), got.String())
-	}
-}
-
-func TestALargeSpoolUsesAFileIfItCan(t *testing.T) {
-	text, dir := make([]byte, 3*ui.SpoolMemory/2), t.TempDir()
-	_, _ = rand.NewChaCha8([32]byte{}).Read(text)
-	for temp, inMemory := range map[string]int{dir: 1, filepath.Join(dir, "missing"): 3} {
-		t.Setenv("TMPDIR", temp)
-		var s ui.Spool
-		defer s.Close()
-		for n := range 3 {
-			s.Put(ui.Piece{Chain: n}, func(w io.Writer) error {
-				_, err := w.Write(text[n*len(text)/3:][:len(text)/3])
-				return err
-			})
-		}
-		var got bytes.Buffer
-		for n := range 3 {
-			require.NoError(t, s.WriteTo(&got, ui.Piece{Chain: n}))
-			if from, _, _ := s.Pieces[ui.Piece{Chain: n}].Outer(); from != s.File {
-				inMemory--
-			}
-		}
-		require.Zero(t, inMemory)
-		require.True(t, bytes.Equal(text, got.Bytes()))
 	}
 }

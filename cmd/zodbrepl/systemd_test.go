@@ -1,10 +1,7 @@
 package main
 
 import (
-	"context"
 	"encoding/binary"
-	"errors"
-	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -16,12 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/cmd/zodbrepl/internal/daemon"
-	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testing/testkit"
-	"zodbrepl/restore/monitor"
-	"zodbrepl/restore/standby"
 )
 
 // manager is the socket that systemd gives to a service, with what came there.
@@ -161,63 +153,4 @@ func TestAServiceIsToldOfASocketThatIsNotThere(t *testing.T) {
 	<-p.ended
 	require.Equal(t, 6, p.ProcessState.ExitCode())
 	require.Contains(t, p.stderr.String(), "systemd cannot be notified")
-}
-
-// held is a source whose listing waits.
-type held struct {
-	backend.Place
-	reached, goOn chan struct{}
-}
-
-func (h held) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
-	h.reached <- struct{}{}
-	select {
-	case <-h.goOn:
-		return h.Place.List(ctx, dir)
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-func TestTheWatchdogHearsNothingOfAWatchThatHangs(t *testing.T) {
-	dir := t.TempDir()
-	master, repo := filepath.Join(dir, "master.fs"), filepath.Join(dir, "repo")
-	require.NoError(t, os.Mkdir(repo, 0o755))
-	require.NoError(t, grow(master, true, 5, 300, "", false))
-	zodbrepl(t, "backup", "-f", master, "-r", repo)
-
-	h := &monitor.Health{}
-	n := &daemon.Notifier{Health: h}
-	src := held{backend.Dir(repo), make(chan struct{}), make(chan struct{})}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() {
-		_, err := standby.Watch(ctx, standby.WatchOptions{Source: src, Data: filepath.Join(dir, "standby.fs"),
-			Observer: h})
-		done <- err
-	}()
-	<-src.reached
-	require.True(t, n.Alive(), "it got so far")
-	for range 3 {
-		require.False(t, n.Alive(), "it hangs in the listing")
-	}
-	close(src.goOn)
-	go func() {
-		for range src.reached {
-		}
-	}()
-	until(t, "it goes on", n.Alive)
-	until(t, "it rests", func() bool { _, resting := h.Progress(); return resting })
-	for range 3 {
-		require.True(t, n.Alive(), "it rests")
-	}
-	cancel()
-	require.NoError(t, <-done)
-}
-
-func TestTheEndIsToldOnOneLine(t *testing.T) {
-	var said []string
-	n := &daemon.Notifier{Send: func(s string) { said = append(said, s) }}
-	n.End(errors.Join(fault.New(fault.Gap, "one"), errors.New("two")))
-	require.Equal(t, []string{"STOPPING=1\nSTATUS=one; two"}, said)
 }

@@ -182,7 +182,7 @@ func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, on
 			Record: true, Each: checks.take, Damaged: o.damaged.add, Log: out.Logger()}
 		v.MaxTime = min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
 		v.Blobs = site.Absolute(cmp.Or(o.Blobs, blobs))                 // a next step is typed in another directory
-		v.StandbyData, v.StandbyEntry = app.StandbyOfBlobs(ctx, v.Blobs, cmp.Or(o.Data, o.DB.Configured.Data), source)
+		v.StandbyData, v.StandbyEntry = standbyOfBlobs(ctx, v.Blobs, cmp.Or(o.Data, o.DB.Configured.Data), source)
 		v.Faulty = func(name string) { c.faulty = append(c.faulty, name) }
 		if checks.blocked = map[string]bool{}; ui.IsTerminal(out.Stdout) && !out.JSON {
 			v.Blocked = func(problem string) { checks.blocked[problem] = true }
@@ -235,7 +235,7 @@ func verificationOf(increments []verify.IncrementResult) any {
 // print prints the result of the verification as text.
 func (c *incrementChecks) print(w io.Writer, r verifyDocument) error {
 	for chain := range r.Chains {
-		if err := c.WriteTo(w, ui.Piece{Chain: chain}); err != nil {
+		if err := c.WritePiece(w, ui.Piece{Chain: chain}); err != nil {
 			return err
 		}
 	}

@@ -7,12 +7,14 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"os"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/browse"
@@ -107,4 +109,37 @@ func printComparison(w io.Writer, r *scrub.Report, verbose bool) {
 	}
 	plain.Fprintf(w, "%s: %s; %s compared with chain %s%s\n", r.Data, state, units.Bytes(r.Compared), r.Chain, rest)
 	ui.PrintSome(w, "BAD ", r.Ranges, int64(r.Count))
+}
+
+// standbyOfBlobs returns the Data.fs on this host whose watch has filled the blob directory dir, and the entry that it
+// has applied unless it was promoted since. It is the configured one, which may be "", or one that the repository
+// names. data is "" if there is none.
+func standbyOfBlobs(ctx context.Context, dir, configured string, repo backend.Source) (data string,
+	applied history.Name) {
+	given, err := os.Stat(dir)
+	if err != nil {
+		return "", applied
+	}
+	paths, log := []string{configured}, repository.ReadLog(repo)
+	statuses, _, _ := repository.ReadStandbyStatuses(ctx, repo) // verify reports a repository that cannot be read
+	for _, s := range statuses {
+		paths = append(paths, s.Data)
+	}
+	for _, e := range log.Sight(ctx, history.Line{}, history.Hint{}).Epochs {
+		paths = append(paths, e.Path)
+	}
+	for _, path := range paths {
+		st, ok, err := node.ReadState(path)
+		if path == "" || !ok || err != nil || st.Blobs == nil {
+			continue
+		}
+		if filled, err := os.Stat(st.Blobs.Directory); err != nil || !os.SameFile(given, filled) {
+			continue
+		}
+		if st.Role == node.Standby && st.Blobs.Whole {
+			applied = st.Applied.Entry.Name
+		}
+		return path, applied
+	}
+	return "", applied
 }

@@ -4,16 +4,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"zodbrepl/cmd/zodbrepl/internal/app"
 )
 
 func TestAnUnknownCommandSuggestsTheOneThatMayBeMeant(t *testing.T) {
 	for typed, meant := range map[string]string{"restore": "recover", "Restore": "recover", "statsu": "status"} {
 		require.Contains(t, said(t, 2, typed+" -r repo"), "did you mean "+meant+"?")
-	}
-	for _, meant := range app.PairsIn(app.ForeignCommands) {
-		require.NotNil(t, app.FindCommand(meant))
 	}
 	require.NotContains(t, said(t, 2, "xyz"), "did you mean")
 }

@@ -67,7 +67,7 @@ the repository, of its status, and, for the watchdog, of its progress.`,
 		Use:        site.Follows | site.Decrypts,
 		Is:         app.Serves | app.Replays | app.Notifies | app.Pings | app.Vouches,
 		SelectedBy: "blobs",
-		Unchanged:  app.NoLoss,
+		Unchanged:  noLoss,
 		Grace:      16, // it writes the index
 		Settings: "data from blobs no-blobs blob-grace master-address:refuse-if-address accept-handover exec " +
 			"interval http zeo zeo-blobs max-lag" + app.PlaceSettings + app.HTTPSettings + app.ZEOSettings,
@@ -152,11 +152,11 @@ func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error
 	}
 	defer stop()
 	ended, hooks := daemon.NotifySystemd(ctx, health, log), out.Notifier.Hooks
-	replays, lookedOut := daemon.Replayed{Observer: health, Trail: hooks.Trail(ctx), Command: o.AfterReplay}, daemon.LookOut(ctx, out.Notifier, health)
+	replays, lookedOut := replayed{Observer: health, Trail: hooks.Trail(ctx), command: o.AfterReplay}, daemon.LookOut(ctx, out.Notifier, health)
 	w.Source, w.Log, w.Observer = place, log, replays
 	if !o.once { // else its error is recorded like that of any command
 		record := func(err error) { app.RecordDamage(ctx, &o.Common, log, err) }
-		w.Observer = app.DamageObserver{Observer: replays, Steps: o.Advisor(), Record: record, Last: new(fault.Tracker)}
+		w.Observer = damageObserver{Observer: replays, steps: o.Advisor(), record: record, last: new(fault.Tracker)}
 	}
 	w.CompleteCommand = o.Advisor().Complete
 	if o.BeforeReplay != "" {
@@ -164,7 +164,7 @@ func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error
 	}
 	turn := func(ctx context.Context) { o.auditBlobs(ctx, w.Data, log) }
 	if !o.once {
-		defer auditor.AuditBeside(ctx, turn)()
+		defer auditor.InBackground(ctx, turn)()
 	}
 	res, err := standby.Watch(ctx, w)
 	if o.once && err == nil {

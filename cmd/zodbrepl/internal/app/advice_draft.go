@@ -35,7 +35,7 @@ func NewDraft(c *Command, args []string) *Draft {
 	for _, p := range phrasesOf(args, d.flags) {
 		o := draftOption{Name: p.name, Spelled: p.words[0], Value: cmp.Or(p.words[1:]...)}
 		if text := cmp.Or(o.Value, o.Spelled); !fault.IsPlaceholder(text) &&
-			(!IsOption(o.Spelled) || HasWord("repository from to target", o.Name)) {
+			(!isOption(o.Spelled) || HasWord("repository from to target", o.Name)) {
 			o.address = site.Parse(text)
 		}
 		d.Options = append(d.Options, o)

@@ -20,7 +20,7 @@ func (c *Command) aliasFlags(flags []cli.Flag) (aliases []cli.Flag) {
 		case isListFlag(today): // one list keeps the order of both spellings
 			aliases = append(aliases, &cli.GenericFlag{Name: o.Old, Value: today.(*cli.GenericFlag).Value,
 				Hidden: true})
-		case IsTimeFlag(today):
+		case isTimeFlag(today):
 			aliases = append(aliases, TimeFlag(new(time.Duration), o.Old, 0, ""))
 		case !today.(cli.DocGenerationFlag).TakesValue():
 			aliases = append(aliases, BoolFlag(new(bool), o.Old, ""))

@@ -26,7 +26,7 @@ type Command struct {
 	OwnShortHelp  string // the text of -h, for a command that has its own parser
 
 	Use        site.Use
-	Is         trait
+	Is         Trait
 	SelectedBy string // the options that say what it works on, besides the needed ones
 	// Unchanged is true whenever the command fails; "": it only reads. Errors that know more have their own sentence.
 	Unchanged string
@@ -45,11 +45,11 @@ type Command struct {
 	OptionBySetting map[string]string // see optionOf
 }
 
-// trait is what sets a command apart. Shared code asks for a trait or a site.Use, never for the name of a command.
-type trait uint
+// Trait is what sets a command apart. Shared code asks for a trait or a site.Use, never for the name of a command.
+type Trait uint
 
 const (
-	Portable     trait = 1 << iota // it needs no Linux: it reads, or makes a file that no server uses
+	Portable     Trait = 1 << iota // it needs no Linux: it reads, or makes a file that no server uses
 	ForEach                        // it works on each database by itself if none is named
 	ForAll                         // it works on all of them at once
 	Serves                         // it runs until it is stopped, in the process that was started
@@ -68,10 +68,10 @@ const (
 	NeedsTarget                    // it has nothing to do without one
 )
 
-func (t trait) Has(traits trait) bool { return t&traits != 0 }
+func (t Trait) Has(traits Trait) bool { return t&traits != 0 }
 
 // NamesWith returns the commands that have any of these traits.
-func NamesWith(traits trait) (names []string) {
+func NamesWith(traits Trait) (names []string) {
 	for _, c := range AllCommands {
 		if c.Is.Has(traits) {
 			names = append(names, c.Name)
@@ -132,10 +132,10 @@ type Common struct {
 
 	Command   string
 	Use       site.Use
-	Is        trait
+	Is        Trait
 	Arguments []string
 	Given     map[string]bool // the options that the command line, the environment or the configuration has set
-	File      *configFile     // nil: no configuration was read
+	File      *ConfigFile     // nil: no configuration was read
 	DB        site.Database   // data, repository, from and the targets, parsed; the texts of the options have its keys
 
 	// These options are on the command line.
@@ -191,8 +191,8 @@ func (c *Command) needs(f cli.Flag) bool {
 // HasWord reports whether a list of words, separated by spaces, contains one.
 func HasWord(list, word string) bool { return strings.Contains(" "+list+" ", " "+word+" ") }
 
-// PairsIn returns the words key:value of a list. A word without a colon is both.
-func PairsIn(list string) map[string]string {
+// pairsIn returns the words key:value of a list. A word without a colon is both.
+func pairsIn(list string) map[string]string {
 	pairs := make(map[string]string, strings.Count(list, " ")+1)
 	for word := range strings.FieldsSeq(list) {
 		key, value, _ := strings.Cut(word, ":")
@@ -201,8 +201,8 @@ func PairsIn(list string) map[string]string {
 	return pairs
 }
 
-// Description returns the help text with the example and the exit codes.
-func (c *Command) Description() string {
+// description returns the help text with the example and the exit codes.
+func (c *Command) description() string {
 	return c.Text + "\n\nExample:\n   " + strings.ReplaceAll(c.Example, "\n", "\n   ") + "\n\n" +
 		cmp.Or(c.OwnCodes, exitCodes(c.Codes))
 }

@@ -32,7 +32,7 @@ func Oddities(ctx context.Context, file config.File) []Oddity {
 }
 
 // Oddities returns those of the configuration as it was read. It looks for them once, for all databases.
-func (c *configFile) Oddities(ctx context.Context) []Oddity {
+func (c *ConfigFile) Oddities(ctx context.Context) []Oddity {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.odd == nil {
@@ -55,7 +55,7 @@ func suspicious(file config.File) (warnings []Oddity) {
 		warn := func(name, format string, args ...any) {
 			where := fmt.Sprintf("line %d: %s of %s", s.Settings[name].Line, name, s.Name)
 			if s.Settings[name].Line == 0 {
-				where = Setting{Name: name}.VariableName()
+				where = Setting{Name: name}.variableName()
 			}
 			warnings = append(warnings, Oddity{Storage: s.Name, Setting: name,
 				Text: where + ": " + fmt.Sprintf(format, args...)})

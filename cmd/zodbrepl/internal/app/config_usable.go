@@ -44,8 +44,8 @@ func (s Setting) Usable(values []string) (err error) {
 		}
 	case "http", "serve-http", "zeo":
 		if s.Name != "zeo" || !strings.Contains(value, "/") {
-			c, option := s.FirstCommand()
-			_, err = TcpAddress(c.Name, option, value)
+			c, option := s.firstCommand()
+			_, err = TCPAddress(c.Name, option, value)
 		}
 	case "jobs", "parallel", "level", "full-above":
 		least := map[string]int{"jobs": 1, "parallel": 1}[s.Name]
@@ -87,11 +87,11 @@ func Conflict(s config.Storage) (name string, err error) {
 			return "level", err
 		}
 	}
-	http, err := TcpAddress("watch", "http", First(s, "http"))
+	http, err := TCPAddress("watch", "http", First(s, "http"))
 	if err != nil || First(s, "from") == "" { // the rest is about the HTTP server of watch
 		return "", nil
 	}
-	if zeo, err := TcpAddress("watch", "zeo", First(s, "zeo")); err == nil && Overlap(http, zeo) {
+	if zeo, err := TCPAddress("watch", "zeo", First(s, "zeo")); err == nil && AddressesOverlap(http, zeo) {
 		return "zeo", errors.New("http has the same port")
 	}
 	duration := func(name string, usual time.Duration) time.Duration {
@@ -109,8 +109,8 @@ func IsOn(s config.Storage, name string) bool {
 	return on
 }
 
-// Overlap reports whether only one server can listen at both addresses.
-func Overlap(a, b string) bool {
+// AddressesOverlap reports whether only one server can listen at both addresses.
+func AddressesOverlap(a, b string) bool {
 	hostA, portA, _ := net.SplitHostPort(a)
 	hostB, portB, _ := net.SplitHostPort(b)
 	all := net.ParseIP(hostA).IsUnspecified() || net.ParseIP(hostB).IsUnspecified()

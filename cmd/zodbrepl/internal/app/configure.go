@@ -37,8 +37,8 @@ func (c *Common) nodeNameFlag() cli.Flag {
 		"this node's `NAME` in the history, in place of the host name: for containers, whose host names change")
 }
 
-// configFile is the configuration of a process. It is parsed once for all databases, and again only after a change.
-type configFile struct {
+// ConfigFile is the configuration of a process. It is parsed once for all databases, and again only after a change.
+type ConfigFile struct {
 	Path string
 
 	mu     sync.Mutex
@@ -51,14 +51,14 @@ type configFile struct {
 
 // Read returns the configuration as it is now. A service must not prune by a retention that the operator has since
 // raised.
-func (c *configFile) Read() (config.File, error) {
+func (c *ConfigFile) Read() (config.File, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err := c.refresh()
 	return c.file, err
 }
 
-func (c *configFile) refresh() error {
+func (c *ConfigFile) refresh() error {
 	now, _ := os.Stat(c.Path) // readConfig reports the error
 	if was := c.parsed; was != nil && now != nil && os.SameFile(was, now) && was.ModTime().Equal(now.ModTime()) &&
 		was.Size() == now.Size() && was.Mode() == now.Mode() {
@@ -76,7 +76,7 @@ func (c *configFile) refresh() error {
 }
 
 // Databases returns where each database is. Their addresses are parsed once for all jobs.
-func (c *configFile) Databases() ([]site.Settings, error) {
+func (c *ConfigFile) Databases() ([]site.Settings, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err := c.refresh()
@@ -87,7 +87,7 @@ func (c *configFile) Databases() ([]site.Settings, error) {
 }
 
 // storage returns the settings of a database as they are now.
-func (c *configFile) storage(name string) (config.Storage, error) {
+func (c *ConfigFile) storage(name string) (config.Storage, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.refresh(); err != nil {
@@ -121,7 +121,7 @@ func (v *Values) Configure() (several []config.Storage, err error) {
 	if o.Storage == "" && v.saysWhere() {
 		return nil, v.setWithoutFile()
 	}
-	file := &configFile{Path: cmp.Or(o.ConfigPath, DefaultConfig)}
+	file := &ConfigFile{Path: cmp.Or(o.ConfigPath, DefaultConfig)}
 	selected, err := v.selectFrom(file)
 	switch is := v.command.Is; {
 	case err != nil:
@@ -186,12 +186,12 @@ func (v *Values) setRepository(s config.Storage) error {
 	return v.assign("repository", repository)
 }
 
-func (v *Values) setStorage(file *configFile, s config.Storage) error {
+func (v *Values) setStorage(file *ConfigFile, s config.Storage) error {
 	return cmp.Or(v.assign("storage", s.Name), v.setRepository(s), v.setBlobsOfOutput(s), v.setFrom(file, s))
 }
 
 // selectFrom returns the database that --storage names, or else those that the command can work on.
-func (v *Values) selectFrom(file *configFile) (selected []config.Storage, err error) {
+func (v *Values) selectFrom(file *ConfigFile) (selected []config.Storage, err error) {
 	o := v.options.Shared()
 	if o.Storage != "" {
 		s, err := file.storage(o.Storage)

@@ -31,14 +31,14 @@ func checkKeyPath(value string) error {
 }
 
 // AnyFile returns the configuration, also if paths on the command line have turned it off.
-func (c *Common) AnyFile() *configFile {
-	return cmp.Or(c.File, &configFile{Path: cmp.Or(c.ConfigPath, os.Getenv("ZODBREPL_CONFIG"), DefaultConfig)})
+func (c *Common) AnyFile() *ConfigFile {
+	return cmp.Or(c.File, &ConfigFile{Path: cmp.Or(c.ConfigPath, os.Getenv("ZODBREPL_CONFIG"), DefaultConfig)})
 }
 
 // targets returns the targets among the options, which may be changed in place.
 func (v *Values) targets() []string {
 	if f := v.set.Lookup("target"); f != nil {
-		return *f.Value.(*List)
+		return *f.Value.(*list)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ import (
 const (
 	VariablePrefix = "ZODBREPL_"
 	FileSuffix     = "_FILE"
-	MaxValueFile   = 64 << 10 // bytes
+	maxValueFile   = 64 << 10 // bytes
 	HiddenValue    = "***"
 	// ofDatabase are the settings that say where a database is.
 	ofDatabase = "data blobs repository from"
@@ -33,13 +33,13 @@ type Variable struct {
 	File   string   // that has the values, which are then secret; "": the variable itself has them
 }
 
-func (s Setting) VariableName() string {
+func (s Setting) variableName() string {
 	return VariablePrefix + strings.ToUpper(strings.ReplaceAll(s.Name, "-", "_"))
 }
 
 // variable reads the setting from the environment, and expands its values.
 func (s Setting) variable() (v Variable, err error) {
-	v.Name = s.VariableName()
+	v.Name = s.variableName()
 	text := os.Getenv(v.Name)
 	switch v.File = os.Getenv(v.Name + FileSuffix); {
 	case v.File != "" && text != "":
@@ -48,7 +48,7 @@ func (s Setting) variable() (v Variable, err error) {
 	case v.File != "" && s.Name == "key": // the setting is a file already, whose content must never become a path
 		v.Name, v.Values, v.File = v.Name+FileSuffix, []string{v.File}, ""
 	case v.File != "":
-		if v.Values, err = ReadValues(v.File, s.IsList()); err != nil {
+		if v.Values, err = readValues(v.File, s.IsList()); err != nil {
 			return v, fault.New(fault.Usage, "environment variable %s: %v", v.Name+FileSuffix, err).
 				Remedy("give a readable file that contains the value, or give the value itself in %s", v.Name)
 		}
@@ -98,9 +98,9 @@ func (v Variable) Invalid(cause error) error {
 	return fault.New(fault.Usage, "environment variable %s", v.Name).Because(cause)
 }
 
-// ReadValues returns the content of a file without the white space around it, unless a path has that very name, or
+// readValues returns the content of a file without the white space around it, unless a path has that very name, or
 // for a list its lines.
-func ReadValues(path string, isList bool) (values []string, err error) {
+func readValues(path string, isList bool) (values []string, err error) {
 	fi, err := os.Stat(path)
 	if err != nil { // without the path, which may be the secret itself, in the wrong variable
 		return nil, fmt.Errorf("cannot read the file: %w", errors.Unwrap(err))
@@ -113,15 +113,15 @@ func ReadValues(path string, isList bool) (values []string, err error) {
 		return nil, err
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, MaxValueFile+1))
+	b, err := io.ReadAll(io.LimitReader(f, maxValueFile+1))
 	text := strings.TrimRight(string(plain.DecodeFile(b)), "\r\n")
 	switch {
 	case err != nil:
 		return nil, err
 	case strings.ContainsRune(text, 0):
 		return nil, fmt.Errorf("%s is not a text file", path)
-	case len(b) > MaxValueFile:
-		return nil, fmt.Errorf("%s has more than %d bytes", path, MaxValueFile)
+	case len(b) > maxValueFile:
+		return nil, fmt.Errorf("%s has more than %d bytes", path, maxValueFile)
 	case strings.TrimSpace(text) == "":
 		return nil, fmt.Errorf("%s is empty", path)
 	case !isList:
@@ -220,10 +220,10 @@ func misspellings(yield func(name, meant string) bool) {
 		}
 		like, least := "", 3
 		if namesKey(name) {
-			like = Setting{Name: "key"}.VariableName()
+			like = Setting{Name: "key"}.variableName()
 		}
 		for _, s := range Settings {
-			for _, known := range []string{s.VariableName(), s.VariableName() + FileSuffix} {
+			for _, known := range []string{s.variableName(), s.variableName() + FileSuffix} {
 				distance := smetrics.WagnerFischer(VariablePrefix+word, known, 1, 1, 1)
 				if isOtherName(word, s) {
 					distance = min(distance, 2)

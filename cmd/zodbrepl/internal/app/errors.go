@@ -9,7 +9,7 @@ import (
 
 // explain returns the error of a command as it is printed. o is nil if the command line could not be parsed.
 func explain(err error, command string, o Options) error {
-	err = Complete(err, command)
+	err = CompleteError(err, command)
 	if o == nil {
 		return err
 	}
@@ -19,8 +19,8 @@ func explain(err error, command string, o Options) error {
 	return o.Advisor().Explain(err)
 }
 
-// Complete adds the sentence about unchanged data, and to an error of usage the next step, where err has none.
-func Complete(err error, command string) error {
+// CompleteError adds the sentence about unchanged data, and to an error of usage the next step, where err has none.
+func CompleteError(err error, command string) error {
 	sentence := "nothing was changed; files were only read"
 	if c := FindCommand(command); c != nil {
 		sentence = cmp.Or(c.Unchanged, sentence)

@@ -10,12 +10,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/damagereport"
-	"zodbrepl/restore/node"
-	"zodbrepl/restore/standby"
 )
 
 // RecordDamage makes a finding of the damage that a command has met in a repository. verify records its own.
@@ -63,54 +60,4 @@ func pointToDamage(ctx context.Context, c *Common, log *slog.Logger, err error) 
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Warn("cannot record for prune that Data.fs is damaged", "err", err)
 	}
-}
-
-// DamageObserver records the damage that a running watch meets. Its condition reports that only until a new full
-// backup leads past it. The observer below it gets errors with complete next steps.
-type DamageObserver struct {
-	standby.Observer
-	Steps  Advisor
-	Record func(error)
-	Last   *fault.Tracker
-}
-
-// Polled implements standby.Observer.
-func (o DamageObserver) Polled(st node.State, err error) {
-	o.Observer.Polled(st, o.Steps.Explain(err))
-	if o.Last.IsNew("poll", fault.IdentityOf(err)) && err != nil {
-		o.Record(err)
-	}
-}
-
-// StandbyOfBlobs returns the Data.fs on this host whose watch has filled the blob directory dir, and the entry that it
-// has applied unless it was promoted since. It is the configured one, which may be "", or one that the repository
-// names. data is "" if there is none.
-func StandbyOfBlobs(ctx context.Context, dir, configured string, repo backend.Source) (data string,
-	applied history.Name) {
-	given, err := os.Stat(dir)
-	if err != nil {
-		return "", applied
-	}
-	paths, log := []string{configured}, repository.ReadLog(repo)
-	statuses, _, _ := repository.ReadStandbyStatuses(ctx, repo) // verify reports a repository that cannot be read
-	for _, s := range statuses {
-		paths = append(paths, s.Data)
-	}
-	for _, e := range log.Sight(ctx, history.Line{}, history.Hint{}).Epochs {
-		paths = append(paths, e.Path)
-	}
-	for _, path := range paths {
-		st, ok, err := node.ReadState(path)
-		if path == "" || !ok || err != nil || st.Blobs == nil {
-			continue
-		}
-		if filled, err := os.Stat(st.Blobs.Directory); err != nil || !os.SameFile(given, filled) {
-			continue
-		}
-		if st.Role == node.Standby && st.Blobs.Whole {
-			applied = st.Applied.Entry.Name
-		}
-		return path, applied
-	}
-	return "", applied
 }

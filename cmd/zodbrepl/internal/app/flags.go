@@ -29,24 +29,24 @@ func IntFlag(to *int, names string, value int, usage string) cli.Flag {
 }
 
 func ListFlag(to *[]string, name, usage string) cli.Flag {
-	return &cli.GenericFlag{Value: (*List)(to), Name: name, Usage: usage + "; may be repeated"}
+	return &cli.GenericFlag{Value: (*list)(to), Name: name, Usage: usage + "; may be repeated"}
 }
 
 func isListFlag(f cli.Flag) bool {
 	generic, ok := f.(*cli.GenericFlag)
 	if ok {
-		_, ok = generic.Value.(*List)
+		_, ok = generic.Value.(*list)
 	}
 	return ok
 }
 
-// List is the value of an option that may be repeated. It splits nothing: see setting.split.
-type List []string
+// list is the value of an option that may be repeated. It splits nothing: see setting.split.
+type list []string
 
-func (l *List) String() string { return strings.Join(*l, " ") }
+func (l *list) String() string { return strings.Join(*l, " ") }
 
 // Set implements cli.Generic.
-func (l *List) Set(value string) error {
+func (l *list) Set(value string) error {
 	*l = append(*l, strings.TrimSpace(value))
 	return nil
 }

@@ -20,7 +20,7 @@ func TimeFlag(to *time.Duration, name string, value time.Duration, usage string)
 		Usage: usage + "; m is minutes"}
 }
 
-func IsTimeFlag(f cli.Flag) (is bool) {
+func isTimeFlag(f cli.Flag) (is bool) {
 	if g, ok := f.(*cli.GenericFlag); ok {
 		_, is = g.Value.(parsed[time.Duration])
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	HelpWidth    = 80 // columns of a help text
+	helpWidth    = 80 // columns of a help text
 	optionColumn = 32 // where the description of an option begins
 )
 
@@ -18,14 +18,14 @@ const (
 type helpKind int
 
 const (
-	NoHelp    helpKind = iota
+	noHelp    helpKind = iota
 	shortHelp          // -h
 	fullHelp           // --help, or the command help
 )
 
-// AskedHelp returns the help to print if cli takes one of the words for a request for help.
-func AskedHelp(args []string) helpKind {
-	kind := NoHelp
+// askedHelp returns the help to print if cli takes one of the words for a request for help.
+func askedHelp(args []string) helpKind {
+	kind := noHelp
 	for _, word := range args {
 		name, _, _ := strings.Cut(strings.TrimLeft(word, "-"), "=")
 		switch {
@@ -77,7 +77,7 @@ func (c *Command) shortHelp() string {
 		c.synopsis(), indent(c.Example, 3))
 	flags := c.FlagsOf(c.Options())
 	for name := range strings.FieldsSeq(c.Usual) {
-		b.WriteString(OptionHelp(FindFlag(flags, name)))
+		b.WriteString(optionHelp(FindFlag(flags, name)))
 	}
 	fmt.Fprintf(&b, "\nzodbrepl %s --help shows the details, all options and the exit codes.\n", c.Name)
 	return b.String()
@@ -88,25 +88,25 @@ func (c *Command) shortHelp() string {
 func (c *Command) help() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "NAME:\n   zodbrepl %s - %s\n\nUSAGE:\n   %s\n\nDESCRIPTION:\n%s\n\nOPTIONS:\n", c.Name, c.Usage,
-		c.synopsis(), indent(c.Description(), 3))
+		c.synopsis(), indent(c.description(), 3))
 	own, grouped := c.groupedFlags()
 	help := &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show this help; -h shows a summary"}
 	for _, f := range append(own, help) {
-		b.WriteString(OptionHelp(f))
+		b.WriteString(optionHelp(f))
 	}
 	for i, flags := range grouped {
 		if len(flags) > 0 {
 			fmt.Fprintf(&b, "\n  %s:\n", OptionGroups[i].Title)
 		}
 		for _, f := range flags {
-			b.WriteString(OptionHelp(f))
+			b.WriteString(optionHelp(f))
 		}
 	}
 	return b.String()
 }
 
-// OptionHelp returns the lines of one option.
-func OptionHelp(f cli.Flag) string {
+// optionHelp returns the lines of one option.
+func optionHelp(f cli.Flag) string {
 	usage, placeholder := UsageOf(f)
 	switch text := f.(cli.DocGenerationFlag).GetDefaultText(); text {
 	case "", "false", "0", "0s":
@@ -119,7 +119,7 @@ func OptionHelp(f cli.Flag) string {
 		name = "-" + short + ", --" + long
 	}
 	name = "   " + strings.TrimRight(name+" "+placeholder, " ")
-	lines := ui.Wrap(usage, HelpWidth-optionColumn)
+	lines := ui.Wrap(usage, helpWidth-optionColumn)
 	if len(name)+2 > optionColumn {
 		return name + "\n" + indent(strings.Join(lines, "\n"), optionColumn) + "\n"
 	}

@@ -7,11 +7,11 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// Group is a part of a list in the help: its heading, and the names in it, separated by spaces.
-type Group struct{ Title, Names string }
+// group is a part of a list in the help: its heading, and the names in it, separated by spaces.
+type group struct{ Title, Names string }
 
 // commandGroups are the commands by task.
-var commandGroups = []Group{
+var commandGroups = []group{
 	{"Back up", "backup ship prune"},
 	{"Recover and verify", "recover export list log verify drill repair"},
 	{"Look inside", "ls show dump du"},
@@ -22,7 +22,7 @@ var commandGroups = []Group{
 }
 
 // OptionGroups are the groups that follow the own options of a command.
-var OptionGroups = []Group{
+var OptionGroups = []group{
 	{"Blobs", "blobs no-blobs skip-missing-blobs blob-link blob-grace"},
 	{"Full backups", "full full-every full-above full-at"},
 	{"Live backup", "live increment-every increment-size durable-every"},
@@ -39,17 +39,17 @@ var OptionGroups = []Group{
 	{"Configuration", "storage config parallel node-name"},
 }
 
-// Has reports whether the group has that option of a command.
-func (g Group) Has(c *Command, f cli.Flag) bool {
+// has reports whether the group has that option of a command.
+func (g group) has(c *Command, f cli.Flag) bool {
 	name, _ := namesOf(f)
-	return HasWord(g.Names, cmp.Or(PairsIn(c.ListedWith)[name], name))
+	return HasWord(g.Names, cmp.Or(pairsIn(c.ListedWith)[name], name))
 }
 
 // groupedFlags returns the flags of a command that are in no group, and those of each of optionGroups.
 func (c *Command) groupedFlags() (own []cli.Flag, grouped [][]cli.Flag) {
 	grouped = make([][]cli.Flag, len(OptionGroups))
 	for _, f := range c.FlagsOf(c.Options()) {
-		if i := slices.IndexFunc(OptionGroups, func(g Group) bool { return g.Has(c, f) }); i >= 0 {
+		if i := slices.IndexFunc(OptionGroups, func(g group) bool { return g.has(c, f) }); i >= 0 {
 			grouped[i] = append(grouped[i], f)
 		} else {
 			own = append(own, f)

@@ -36,7 +36,7 @@ func hookSettings() (all []Setting) {
 		Setting{Name: "hook-timeout"})
 }
 
-func (o *hookOptions) hookFlags(is trait) []cli.Flag {
+func (o *hookOptions) hookFlags(is Trait) []cli.Flag {
 	var own []cli.Flag
 	switch {
 	case is.Has(Hooked):

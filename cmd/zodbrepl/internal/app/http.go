@@ -16,7 +16,7 @@ import (
 
 // HTTPOptions are the options of a command that answers over HTTP.
 type HTTPOptions struct {
-	HTTP, HTTPUsers, TlsCert, TlsKey string
+	HTTP, HTTPUsers, TLSCert, TLSKey string
 	HTTPNames                        []string
 }
 
@@ -24,13 +24,13 @@ type HTTPOptions struct {
 func (o *HTTPOptions) HTTPFlags(address, usage string) []cli.Flag {
 	return []cli.Flag{
 		TextFlag(&o.HTTP, "http", address, usage),
-		&cli.GenericFlag{Value: (*List)(&o.HTTPNames), Name: "http-name", Usage: "also accept requests for the host " +
+		&cli.GenericFlag{Value: (*list)(&o.HTTPNames), Name: "http-name", Usage: "also accept requests for the host " +
 			"`NAME`; may be repeated. The IP addresses and name of this host, and localhost, are accepted"},
 		TextFlag(&o.HTTPUsers, "http-users", "", "require a user and password from `FILE`, made with htpasswd -B; "+
 			"without a login, /healthz and /role return only the status code"),
-		TextFlag(&o.TlsCert, "tls-cert", "",
+		TextFlag(&o.TLSCert, "tls-cert", "",
 			"use TLS with the certificate in `FILE` (PEM), which may be renewed at any time"),
-		TextFlag(&o.TlsKey, "tls-key", "", "the `FILE` with the key of the certificate"),
+		TextFlag(&o.TLSKey, "tls-key", "", "the `FILE` with the key of the certificate"),
 	}
 }
 
@@ -40,12 +40,12 @@ func (o *HTTPOptions) ServeHTTP(ctx context.Context, command string, h http.Hand
 	if o.HTTP == "" {
 		return func() {}, nil
 	}
-	w := web.Options{Names: o.HTTPNames, Users: o.HTTPUsers, Cert: o.TlsCert, Key: o.TlsKey,
+	w := web.Options{Names: o.HTTPNames, Users: o.HTTPUsers, Cert: o.TLSCert, Key: o.TLSKey,
 		Open: []string{"/healthz", "/role"}, Log: log}
 	if (w.Cert == "") != (w.Key == "") {
 		return nil, fault.New(fault.Usage, "%s: --tls-cert and --tls-key must be given together", command)
 	}
-	if w.Address, err = TcpAddress(command, "http", o.HTTP); err != nil {
+	if w.Address, err = TCPAddress(command, "http", o.HTTP); err != nil {
 		return nil, err
 	}
 	if stop, err = web.Serve(ctx, h, w); err != nil {
@@ -54,8 +54,8 @@ func (o *HTTPOptions) ServeHTTP(ctx context.Context, command string, h http.Hand
 	return stop, nil
 }
 
-// TcpAddress returns the address that an option names.
-func TcpAddress(command, option, address string) (string, error) {
+// TCPAddress returns the address that an option names.
+func TCPAddress(command, option, address string) (string, error) {
 	host, port, err := net.SplitHostPort(withColon(address))
 	if err != nil {
 		return "", fault.New(fault.Usage, "%s: --%s %q is not HOST:PORT or :PORT", command, option, address)

@@ -25,7 +25,7 @@ func notificationSettings() []Setting {
 	return settings
 }
 
-func (o *hookOptions) notificationFlags(is trait) (flags []cli.Flag) {
+func (o *hookOptions) notificationFlags(is Trait) (flags []cli.Flag) {
 	if is.Has(Notifies) {
 		flags = append(flags,
 			TextFlag(&o.Webhook, "webhook", "",
@@ -45,7 +45,7 @@ var AdjustLimits = func(*notify.Config) {}
 
 // Notifying returns a console like c that has the hooks and the notifications of a command. byCron: cron mails its
 // output.
-func Notifying(c ui.Console, ctx context.Context, o Options, byCron bool) *ui.Console {
+func Notifying(ctx context.Context, c ui.Console, o Options, byCron bool) *ui.Console {
 	s, m := o.Shared(), o.Mode()
 	config := notify.Config{Operation: s.Command, Version: programVersion, Webhook: s.Webhook, Ping: s.Ping,
 		Command: s.Notify,

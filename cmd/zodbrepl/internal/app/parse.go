@@ -53,12 +53,12 @@ func Parse(args []string, stdout, stderr io.Writer) (CommandLine, error) {
 		},
 		Action: noCommand,
 	}
-	help := AskedHelp(args)
-	if help != NoHelp {
+	help := askedHelp(args)
+	if help != noHelp {
 		app.CustomAppHelpTemplate = programHelp()
 	}
 	for _, c := range commands {
-		app.Commands = append(app.Commands, c.ForParser(&line, help))
+		app.Commands = append(app.Commands, c.forParser(&line, help))
 	}
 	var err error
 	head, rest := args[:1], args[1:]
@@ -94,8 +94,8 @@ func noCommand(c *cli.Context) error {
 	return &shownError{fault.Usage}
 }
 
-// ForeignCommands are the names that other backup tools have for our commands.
-const ForeignCommands = "restore:recover forget:prune expire:prune snapshots:list failover:promote " +
+// foreignCommands are the names that other backup tools have for our commands.
+const foreignCommands = "restore:recover forget:prune expire:prune snapshots:list failover:promote " +
 	"switchover:handover stats:du analyze:du cat:dump"
 
 // unknownCommand returns the error about a word that is no command, with the one that may be meant.
@@ -105,7 +105,7 @@ func unknownCommand(word string) error {
 		names[i] = c.Name
 	}
 	e, name := fault.New(fault.Usage, "unknown command %q", word), strings.ToLower(word)
-	if like := cmp.Or(PairsIn(ForeignCommands)[name], config.Closest(name, names)); like != "" {
+	if like := cmp.Or(pairsIn(foreignCommands)[name], config.Closest(name, names)); like != "" {
 		return e.Remedy("did you mean %s?\notherwise zodbrepl --help lists the commands", like)
 	}
 	return e.Remedy("zodbrepl --help lists the commands")
@@ -114,8 +114,8 @@ func unknownCommand(word string) error {
 // errParsed ends the work of cli when a command line is read.
 var errParsed = errors.New("parsed")
 
-// ForParser returns the command for cli, which only fills in line.
-func (c *Command) ForParser(line *CommandLine, help helpKind) *cli.Command {
+// forParser returns the command for cli, which only fills in line.
+func (c *Command) forParser(line *CommandLine, help helpKind) *cli.Command {
 	flags := c.FlagsOf(c.Options())
 	accepted := slices.Concat(flags, c.aliasFlags(flags))
 	parsed := &cli.Command{Name: c.Name, Usage: c.Usage, Flags: accepted,
@@ -178,7 +178,7 @@ func givenOptions(c *cli.Context, flags []cli.Flag) (given []GivenOption) {
 			continue
 		}
 		values := []string{c.String(name)}
-		if all, ok := c.Generic(name).(*List); ok {
+		if all, ok := c.Generic(name).(*list); ok {
 			values = *all
 		}
 		given = append(given, GivenOption{name, values})

@@ -30,7 +30,7 @@ const (
 	helpPhrase
 )
 
-func IsOption(word string) bool { return len(word) > 1 && word[0] == '-' }
+func isOption(word string) bool { return len(word) > 1 && word[0] == '-' }
 
 // phrasesOf groups words by the rules of package flag, except that only "--" ends the options.
 func phrasesOf(words []string, flags []cli.Flag) (phrases []phrase) {
@@ -40,7 +40,7 @@ func phrasesOf(words []string, flags []cli.Flag) (phrases []phrase) {
 			ended, words = true, words[1:]
 			continue
 		}
-		if !ended && IsOption(words[0]) {
+		if !ended && isOption(words[0]) {
 			p = leadingOption(words, flags)
 		}
 		phrases, words = append(phrases, p), words[len(p.words):]
@@ -75,7 +75,7 @@ func CommandFirst(args []string) []string {
 	if len(args) > 2 && args[1] == "--" {
 		args = slices.Concat(args[:1], args[2:])
 	}
-	if len(args) < 2 || !IsOption(args[1]) {
+	if len(args) < 2 || !isOption(args[1]) {
 		return args
 	}
 	// A value may be the name of a command too, so one that has all the options before it takes precedence. Any other
@@ -162,7 +162,7 @@ func (c *Command) endsWithFile(words []string, phrases []phrase) bool {
 		}
 		words = words[len(p.words):]
 	}
-	return len(c.Arguments) == 2 && len(words) == 2 && IsOption(words[1]) && IsPresent(words[1])
+	return len(c.Arguments) == 2 && len(words) == 2 && isOption(words[1]) && IsPresent(words[1])
 }
 
 func IsPresent(path string) bool {
@@ -173,7 +173,7 @@ func IsPresent(path string) bool {
 // withoutCommand returns the words for cli if commandFirst has found no command: the request for help, the unknown
 // command or the unknown option, without the options before it.
 func withoutCommand(words []string) ([]string, error) {
-	if len(words) == 0 || !IsOption(words[0]) || words[0] == "--" {
+	if len(words) == 0 || !isOption(words[0]) || words[0] == "--" {
 		return words, nil
 	}
 	var flags []cli.Flag
@@ -188,7 +188,7 @@ func withoutCommand(words []string) ([]string, error) {
 			return nil, fault.New(fault.Usage, "command line: %s takes its options after its name", c.Name).
 				Remedy("zodbrepl %s --help shows them", c.Name)
 		case c != nil: // for that command, it is the value of the option before it
-		case !IsOption(rest[0]), p.kind == unknownPhrase, p.kind == helpPhrase:
+		case !isOption(rest[0]), p.kind == unknownPhrase, p.kind == helpPhrase:
 			return rest, nil
 		}
 		rest = rest[len(p.words):]

@@ -93,7 +93,7 @@ func (r *Request) NewValues() (*Values, error) {
 }
 
 // jobFor returns the job for one of several databases.
-func (r *Request) jobFor(file *configFile, storage config.Storage) Job {
+func (r *Request) jobFor(file *ConfigFile, storage config.Storage) Job {
 	v, err := r.NewValues()
 	j := Job{Storage: storage.Name, Options: v.options}
 	j.Unresolved = cmp.Or(err, v.setFromEnvironment(), v.setStorage(file, storage), v.finish())
@@ -128,11 +128,11 @@ func (r *Request) Fail(ctx context.Context, err error) error {
 	return err
 }
 
-// action is the work of a job. It returns the result for the hooks, as --json prints it; nil: there is none.
-type action func(context.Context, Options, *ui.Console) (any, error)
+// Action is the work of a job. It returns the result for the hooks, as --json prints it; nil: there is none.
+type Action func(context.Context, Options, *ui.Console) (any, error)
 
 // run does the work between the hooks, and prints its error.
-func (j Job) run(ctx context.Context, stdout, stderr io.Writer, do action) error {
+func (j Job) run(ctx context.Context, stdout, stderr io.Writer, do Action) error {
 	o := j.Options.Shared()
 	out := &ui.Console{OutputOptions: o.OutputOptions, Stdout: stdout, Stderr: stderr, Storage: j.Storage}
 	if j.Unresolved != nil {
@@ -140,7 +140,7 @@ func (j Job) run(ctx context.Context, stdout, stderr io.Writer, do action) error
 		return &shownError{j.Unresolved}
 	}
 	byCron := o.Is.Has(Notifies) && !ui.IsTerminal(stderr) && notify.ByCron()
-	out = Notifying(*out, ctx, j.Options, byCron)
+	out = Notifying(ctx, *out, j.Options, byCron)
 	defer ui.WarnOfForeignFiles(out.Logger())()
 	err := j.Invalid
 	if err == nil {
@@ -172,12 +172,12 @@ func EachWithResult[O Options](do func(context.Context, O, *ui.Console) (any, er
 	return func(ctx context.Context, r *Request) error { return r.ForEach(ctx, ActionOf(do)) }
 }
 
-func ActionOf[O Options](do func(context.Context, O, *ui.Console) (any, error)) action {
+func ActionOf[O Options](do func(context.Context, O, *ui.Console) (any, error)) Action {
 	return func(ctx context.Context, o Options, out *ui.Console) (any, error) { return do(ctx, o.(O), out) }
 }
 
 // ForEach runs all jobs, and returns the gravest error.
-func (r *Request) ForEach(ctx context.Context, do action) error {
+func (r *Request) ForEach(ctx context.Context, do Action) error {
 	if !r.IsForSeveral() {
 		return r.Jobs[0].run(ctx, r.Stdout, r.stderr, do)
 	}

@@ -15,8 +15,6 @@ import (
 
 // What the commands share that change the role of a host: promote, handover and rejoin.
 
-const NoLoss = "no transaction of Data.fs was lost"
-
 // warnOfSkippedHooks warns if paths on the command line turn off a configuration that has hooks for the same Data.fs.
 // One of them may fence the old master. They are not run: a script may give paths for that very reason.
 func warnOfSkippedHooks(o Options, out *ui.Console) {

@@ -138,14 +138,14 @@ func (c *Command) OptionOf(setting string) string {
 				all += " " + strings.ReplaceAll(t.settings, "*", c.Name)
 			}
 		}
-		c.OptionBySetting = PairsIn(all)
+		c.OptionBySetting = pairsIn(all)
 	})
 	return c.OptionBySetting[setting]
 }
 
 // traitSettings are the settings that a command has by its traits. * is its name.
 var traitSettings = []struct {
-	is       trait
+	is       Trait
 	settings string
 }{
 	{ForEach, "parallel"},
@@ -155,8 +155,8 @@ var traitSettings = []struct {
 	{Pings, "ping-*:ping"},
 }
 
-// FirstCommand returns a command that has the setting, and its option.
-func (s Setting) FirstCommand() (c *Command, option string) {
+// firstCommand returns a command that has the setting, and its option.
+func (s Setting) firstCommand() (c *Command, option string) {
 	c = AllCommands[slices.IndexFunc(AllCommands, func(c *Command) bool { return c.OptionOf(s.Name) != "" })]
 	return c, c.OptionOf(s.Name)
 }
@@ -237,7 +237,7 @@ func (s Setting) Validate(trials map[*Command]*Values, all []string) (err error)
 	if len(all) > 1 && !s.IsList() {
 		return errors.New("only one value is allowed")
 	}
-	command, option := s.FirstCommand()
+	command, option := s.firstCommand()
 	if trials[command] == nil {
 		if trials[command], err = command.NewValues(); err != nil {
 			return err

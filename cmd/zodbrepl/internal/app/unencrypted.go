@@ -27,7 +27,7 @@ func WhyKeyIsMissed(target site.Address) string {
 	if keyinput.IsStrayIn(target.String()) {
 		return keyinput.StrayReason
 	}
-	variable := Setting{Name: "key"}.VariableName()
+	variable := Setting{Name: "key"}.variableName()
 	for name, meant := range misspellings {
 		if strings.TrimSuffix(meant, FileSuffix) == variable || namesKey(name) {
 			return noSuchVariable(name, meant)

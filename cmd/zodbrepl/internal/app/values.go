@@ -84,7 +84,7 @@ func (v *Values) IsOn(name string) bool { return v.Text(name) == "true" }
 func (v *Values) isOff(name string) bool { return v.Text(name) == "false" }
 
 // setFrom sets the options that are not set yet from a database of the configuration, or only the named settings.
-func (v *Values) setFrom(file *configFile, storage config.Storage, only ...string) error {
+func (v *Values) setFrom(file *ConfigFile, storage config.Storage, only ...string) error {
 	v.options.Shared().File = file
 	for _, s := range Settings {
 		value, ok := storage.Settings[s.Name]

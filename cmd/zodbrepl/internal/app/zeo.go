@@ -36,7 +36,7 @@ func (o *ZEOOptions) ListenOptions(command string, log *slog.Logger) (l zeo.List
 	}
 	if !strings.Contains(o.ZEO, "/") {
 		l.Network = "tcp"
-		if l.Address, err = TcpAddress(command, "zeo", o.ZEO); err != nil {
+		if l.Address, err = TCPAddress(command, "zeo", o.ZEO); err != nil {
 			return l, err
 		}
 	}

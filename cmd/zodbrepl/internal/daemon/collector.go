@@ -6,66 +6,66 @@ import (
 	"runtime/metrics"
 )
 
-// GcPercent is the GOGC of a process that uses much memory: garbage is at most a quarter of that. Commands reuse large
+// gcPercent is the GOGC of a process that uses much memory: garbage is at most a quarter of that. Commands reuse large
 // buffers, so this costs little time, and it keeps those buffers under 100 MiB with any number of cores.
-const GcPercent = 25
+const gcPercent = 25
 
-// TightHeap is the size, in bytes, that the heap does not outgrow while little enough is in use, down to a GOGC of
+// tightHeap is the size, in bytes, that the heap does not outgrow while little enough is in use, down to a GOGC of
 // tightPercent. With the pages of the program, that is just under 100 MiB. From lostHeap on, no effort of the
 // collector keeps the process under that.
 const (
 	lostHeap     = 78 << 20
-	TightHeap    = 66 << 20
+	tightHeap    = 66 << 20
 	tightPercent = 5
 )
 
-// RoomyHeap is the size up to which the heap grows, in bytes, however little of it is in use. A long history has many
+// roomyHeap is the size up to which the heap grows, in bytes, however little of it is in use. A long history has many
 // small values, which would be scanned with every few MiB that are allocated.
-const RoomyHeap = 48 << 20
+const roomyHeap = 48 << 20
 
 // roomyPercent is the GOGC with which the heap grows to roomyHeap when next to nothing is in use: the runtime never
 // collects below 4 MiB times GOGC/100.
-const roomyPercent = RoomyHeap / (4 << 20) * 100
+const roomyPercent = roomyHeap / (4 << 20) * 100
 
-// StartPercent is the GOGC before the first collection, which thus happens at 32 MiB instead of 4 MiB. A small
+// startPercent is the GOGC before the first collection, which thus happens at 32 MiB instead of 4 MiB. A small
 // increment is made without any collection; otherwise its growing buffers would be scanned half a dozen times.
-const StartPercent = 800
+const startPercent = 800
 
-// RoomyLimit is the soft limit of the runtime's memory without stacks, in bytes, while GOGC is above gcPercent. On a
+// roomyLimit is the soft limit of the runtime's memory without stacks, in bytes, while GOGC is above gcPercent. On a
 // busy host GOGC may be set a whole collection late, and the percentage for a small heap then applies to a larger one.
 // The pages of the program come in addition: over 20 MiB with a bucket.
-const RoomyLimit = 64 << 20
+const roomyLimit = 64 << 20
 
 // CollectLater sets startPercent, and after each collection the GOGC that follows from what is in use.
 func CollectLater() {
 	given := debug.SetMemoryLimit(-1) // GOMEMLIMIT
 	set := func(percent int, stacks int64) {
 		limit := given
-		if percent > GcPercent {
-			limit = min(given, RoomyLimit+stacks)
+		if percent > gcPercent {
+			limit = min(given, roomyLimit+stacks)
 		}
 		debug.SetMemoryLimit(limit)
 		debug.SetGCPercent(percent)
 	}
-	set(StartPercent, 0)
+	set(startPercent, 0)
 	afterCollection(func() {
 		now := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},
 			{Name: "/gc/scan/stack:bytes"}} // GOGC applies to these too, and a request to a bucket has a deep stack
 		metrics.Read(now)
-		set(PercentFor(int(now[0].Value.Uint64()+now[2].Value.Uint64())), int64(now[1].Value.Uint64()))
+		set(percentFor(int(now[0].Value.Uint64()+now[2].Value.Uint64())), int64(now[1].Value.Uint64()))
 	})
 }
 
-// PercentFor returns the GOGC when so many bytes are in use: the heap may grow to roomyHeap, or by gcPercent, but
+// percentFor returns the GOGC when so many bytes are in use: the heap may grow to roomyHeap, or by gcPercent, but
 // not beyond tightHeap.
-func PercentFor(used int) int {
-	if used < RoomyHeap/(100+roomyPercent)*100 {
+func percentFor(used int) int {
+	if used < roomyHeap/(100+roomyPercent)*100 {
 		return roomyPercent
 	}
-	if room := (TightHeap - used) * 100 / used; used < lostHeap && room < GcPercent {
+	if room := (tightHeap - used) * 100 / used; used < lostHeap && room < gcPercent {
 		return max(tightPercent, room)
 	}
-	return max(GcPercent, (RoomyHeap-used)*100/used)
+	return max(gcPercent, (roomyHeap-used)*100/used)
 }
 
 // afterCollection calls do after each collection.

@@ -13,12 +13,12 @@ import (
 	"zodbrepl/restore/monitor"
 )
 
-// Notifier notifies systemd of the state of a watch, as a service of Type=notify: ready when the guard has let watch
+// notifier notifies systemd of the state of a watch, as a service of Type=notify: ready when the guard has let watch
 // follow, then a status line, then stopping. It notifies the watchdog while watch is idle or makes progress, and not
 // while watch hangs.
-type Notifier struct {
-	Health *monitor.Health
-	Send   func(state string)
+type notifier struct {
+	health *monitor.Health
+	send   func(state string)
 	// watchdog is the time within which systemd expects a notification; 0 for none.
 	watchdog time.Duration
 	seen     uint64
@@ -39,7 +39,7 @@ func NotifySystemd(ctx context.Context, h *monitor.Health, log *slog.Logger) (en
 		}
 		return func(error) {}
 	}
-	n := &Notifier{Health: h, Send: func(state string) {
+	n := &notifier{health: h, send: func(state string) {
 		if _, err := daemon.SdNotify(false, state); err != nil {
 			log.Warn("systemd could not be notified", "err", err)
 		}
@@ -56,12 +56,12 @@ func NotifySystemd(ctx context.Context, h *monitor.Health, log *slog.Logger) (en
 	return func(err error) {
 		close(end)
 		<-done
-		n.End(err)
+		n.end(err)
 	}
 }
 
 // run notifies until ended is closed.
-func (n *Notifier) run(ctx context.Context, ended <-chan struct{}) {
+func (n *notifier) run(ctx context.Context, ended <-chan struct{}) {
 	// A quarter, so that a notification is in time also on a busy machine.
 	var tick <-chan time.Time
 	if n.watchdog > 0 {
@@ -69,48 +69,48 @@ func (n *Notifier) run(ctx context.Context, ended <-chan struct{}) {
 		defer t.Stop()
 		tick = t.C
 	}
-	begins, stopping := n.Health.Following(), ctx.Done()
+	begins, stopping := n.health.Following(), ctx.Done()
 	for {
 		select {
 		case <-begins:
 			begins = nil
-			n.Send("READY=1\n" + n.status())
-		case <-n.Health.Changed():
-			n.Send(n.status())
+			n.send("READY=1\n" + n.status())
+		case <-n.health.Changed():
+			n.send(n.status())
 		case <-tick:
-			switch alive := n.Alive(); {
+			switch alive := n.alive(); {
 			case alive && begins == nil:
-				n.Send("WATCHDOG=1")
+				n.send("WATCHDOG=1")
 			case alive: // watch completes the work of a run that died; a large file takes long
-				n.Send(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", n.watchdog.Microseconds()))
+				n.send(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", n.watchdog.Microseconds()))
 			}
 		case <-stopping:
 			stopping = nil
-			n.Send("STOPPING=1\nSTATUS=writing the index")
+			n.send("STOPPING=1\nSTATUS=writing the index")
 		case <-ended:
 			return
 		}
 	}
 }
 
-// Alive reports whether the watch is idle or has made progress since the last call.
-func (n *Notifier) Alive() bool {
-	steps, resting := n.Health.Progress()
+// alive reports whether the watch is idle or has made progress since the last call.
+func (n *notifier) alive() bool {
+	steps, resting := n.health.Progress()
 	moved := steps != n.seen
 	n.seen = steps
 	return resting || moved
 }
 
-func (n *Notifier) status() string {
-	verdict, _, _ := strings.Cut(n.Health.Report().String(), "\n")
+func (n *notifier) status() string {
+	verdict, _, _ := strings.Cut(n.health.Report().String(), "\n")
 	return "STATUS=" + verdict
 }
 
-// End notifies systemd of the end of the watch.
-func (n *Notifier) End(err error) {
+// end notifies systemd of the end of the watch.
+func (n *notifier) end(err error) {
 	status := "ended"
 	if err != nil {
 		status = plain.Line(strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
-	n.Send("STOPPING=1\nSTATUS=" + status)
+	n.send("STOPPING=1\nSTATUS=" + status)
 }

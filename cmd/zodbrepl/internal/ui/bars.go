@@ -14,19 +14,19 @@ import (
 	"zodbrepl/internal/text/units"
 )
 
-// bars are the progress bars on a terminal, one below the other.
-type bars struct{ *mpb.Progress }
+// Bars are the progress bars on a terminal, one below the other.
+type Bars struct{ *mpb.Progress }
 
 // NewBars returns nil, for no bars, unless standard error is a terminal.
-func (c *Console) NewBars() *bars {
+func (c *Console) NewBars() *Bars {
 	if !IsTerminal(c.Stderr) || c.JSON {
 		return nil
 	}
-	return &bars{mpb.New(mpb.WithOutput(FileOf(c.Stderr)), mpb.WithRefreshRate(barTick))}
+	return &Bars{mpb.New(mpb.WithOutput(fileOf(c.Stderr)), mpb.WithRefreshRate(barTick))}
 }
 
 // LogWriter writes log lines above the bars while bars are shown.
-func (b *bars) LogWriter(c *Console) io.Writer {
+func (b *Bars) LogWriter(c *Console) io.Writer {
 	if b == nil {
 		return c.Stderr
 	}
@@ -40,10 +40,10 @@ type Bar struct {
 	b      *mpb.Bar
 	before atomic.Value // the text before the bar, and the text after it
 	behind atomic.Value
-	rate   Rate
+	rate   rate
 }
 
-func (b *bars) Begin(name string) *Bar {
+func (b *Bars) Begin(name string) *Bar {
 	r := &Bar{}
 	r.before.Store("")
 	r.behind.Store("")
@@ -64,21 +64,21 @@ func (r *Bar) Set(done, total int64, before func() string) {
 	if before != nil {
 		r.before.Store(before())
 	}
-	r.behind.Store(r.rate.Add(now, done, total))
+	r.behind.Store(r.rate.add(now, done, total))
 	r.b.SetTotal(total, false)
 	r.b.SetCurrent(done)
 }
 
 // End removes the bars.
-func (b *bars) End(all ...*Bar) {
+func (b *Bars) End(all ...*Bar) {
 	for _, r := range all {
 		r.b.Abort(true)
 	}
 	b.Wait()
 }
 
-// Rate measures the progress of the last seconds.
-type Rate struct {
+// rate measures the progress of the last seconds.
+type rate struct {
 	marks []mark
 	text  func(n int64) string // nil: of bytes
 }
@@ -88,19 +88,19 @@ type mark struct {
 	done int64
 }
 
-const RateMarks = 25 // a mark at every barTick: five seconds
+const rateMarks = 25 // a mark at every barTick: five seconds
 
-func (r *Rate) last() time.Time {
+func (r *rate) last() time.Time {
 	if len(r.marks) == 0 {
 		return time.Time{}
 	}
 	return r.marks[len(r.marks)-1].at
 }
 
-// Add records progress and returns the rate and the remaining time as a text, or "" before they are known. Bytes that
+// add records progress and returns the rate and the remaining time as a text, or "" before they are known. Bytes that
 // were done before the first call do not count.
-func (r *Rate) Add(now time.Time, done, total int64) string {
-	if r.marks = append(r.marks, mark{now, done}); len(r.marks) > RateMarks {
+func (r *rate) add(now time.Time, done, total int64) string {
+	if r.marks = append(r.marks, mark{now, done}); len(r.marks) > rateMarks {
 		r.marks = r.marks[1:]
 	}
 	first := r.marks[0]

@@ -13,7 +13,7 @@ import (
 type StepProgress struct {
 	Out     *Console
 	Command string
-	bars    *bars
+	bars    *Bars
 	bar     *Bar // nil: none is shown
 	counts  bool // it is of objects, not of bytes
 }

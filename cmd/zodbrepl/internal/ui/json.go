@@ -72,7 +72,7 @@ func PrintSpooled(w io.Writer, result any, s *Spool) error {
 		member, isOfChain := strings.CutPrefix(line, inChain+`"`)
 		if key, rest, isEmpty := strings.Cut(member, `": []`); isOfChain && isEmpty {
 			out.WriteString(strings.TrimSuffix(line, "]"+rest))
-			if err := s.WriteTo(out, Piece{chains[key], key}); err != nil {
+			if err := s.WritePiece(out, Piece{chains[key], key}); err != nil {
 				return err
 			}
 			chains[key]++

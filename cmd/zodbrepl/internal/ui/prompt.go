@@ -8,39 +8,11 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode/utf8"
 
-	"zodbrepl/filestorage/objects"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/internal/text/plain"
 )
-
-// shownProblems is the number of damaged objects, ranges or files that are printed.
-const shownProblems = 50
-
-// PrintSome prints the first lines of a list of count things.
-func PrintSome[T any](w io.Writer, label string, some []T, count int64) {
-	for _, line := range some[:min(len(some), shownProblems)] {
-		plain.Fprintf(w, "%s %s\n", label, fmt.Sprint(line))
-	}
-	if more := count - int64(min(len(some), shownProblems)); more > 0 {
-		plain.Fprintf(w, "%s and %d more; --json lists up to %d\n", label, more, objects.Listed)
-	}
-}
-
-// Wrap breaks text into lines of at most width columns, except for a word that is longer.
-func Wrap(text string, width int) (lines []string) {
-	line := ""
-	for word := range strings.FieldsSeq(text) {
-		if line != "" && utf8.RuneCountInString(line+word) >= width {
-			lines = append(lines, line)
-			line = ""
-		}
-		line = strings.TrimLeft(line+" "+word, " ")
-	}
-	return append(lines, line)
-}
 
 var ErrNoAnswer = errors.New("no recovery point was chosen")
 

@@ -33,7 +33,7 @@ const (
 // Screen shows rows in the width of a terminal, in colours, and in place. A file or a pipe gets lines of any length.
 type Screen struct {
 	out             io.Writer
-	File            *os.File // nil: it is none
+	file            *os.File // nil: it is none
 	colours, places bool     // what it can do
 	isOccupied      bool     // the terminal does not break lines
 }
@@ -41,7 +41,7 @@ type Screen struct {
 func ScreenOf(out io.Writer) Screen {
 	t := Screen{out: out}
 	if IsTerminal(out) {
-		t.File = FileOf(out)
+		t.file = fileOf(out)
 		t.places = os.Getenv("TERM") != "dumb" && os.Getenv("TERM") != ""
 		t.colours = t.places && os.Getenv("NO_COLOR") == ""
 	}
@@ -54,8 +54,8 @@ const labelWidth = 11
 // Text returns the rows as lines.
 func (t Screen) Text(rows []Row) string {
 	width := 0
-	if t.File != nil {
-		width, _, _ = term.GetSize(int(t.File.Fd()))
+	if t.file != nil {
+		width, _, _ = term.GetSize(int(t.file.Fd()))
 	}
 	var b strings.Builder
 	for _, r := range rows {
@@ -64,7 +64,7 @@ func (t Screen) Text(rows []Row) string {
 			label = fmt.Sprintf("\x1b[%sm%s\x1b[0m", r.Colour, label)
 		}
 		text := plain.Line(r.Text)
-		if t.File != nil && r.AtTerminal != "" {
+		if t.file != nil && r.AtTerminal != "" {
 			text = plain.Line(r.AtTerminal)
 		}
 		// A command in a next step can be pasted only if the terminal has broken its line.
@@ -97,8 +97,21 @@ func (t Screen) Replace(rows []Row) {
 		return
 	}
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-	if _, height, err := term.GetSize(int(t.File.Fd())); err == nil && height > 0 && len(lines) > height {
+	if _, height, err := term.GetSize(int(t.file.Fd())); err == nil && height > 0 && len(lines) > height {
 		lines = lines[:height]
 	}
 	fmt.Fprintf(t.out, "\x1b[H%s\x1b[K\x1b[J", strings.Join(lines, "\x1b[K\n"))
+}
+
+// Wrap breaks text into lines of at most width columns, except for a word that is longer.
+func Wrap(text string, width int) (lines []string) {
+	line := ""
+	for word := range strings.FieldsSeq(text) {
+		if line != "" && utf8.RuneCountInString(line+word) >= width {
+			lines = append(lines, line)
+			line = ""
+		}
+		line = strings.TrimLeft(line+" "+word, " ")
+	}
+	return append(lines, line)
 }

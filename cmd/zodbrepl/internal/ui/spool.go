@@ -10,16 +10,16 @@ import (
 	"zodbrepl/internal/sys/durable"
 )
 
-// SpoolMemory is the number of compressed bytes that a spool holds before it uses a file.
-const SpoolMemory = 1 << 20
+// spoolMemory is the number of compressed bytes that a spool holds before it uses a file.
+const spoolMemory = 1 << 20
 
 // Spool holds what a command prints about the increments of each chain, until its whole result is known. That is
 // hundreds of MB for a year of backups. So the text is compressed, and goes to an unnamed temporary file. If that
 // cannot be written, it stays in memory. The zero value is empty.
 type Spool struct {
-	Pieces map[Piece]*io.SectionReader
+	pieces map[Piece]*io.SectionReader
 	size   int64 // of all that were put
-	File   *os.File
+	file   *os.File
 	zip    *flate.Writer
 	err    error // the first one; writeTo returns it
 }
@@ -32,35 +32,35 @@ type Piece struct {
 
 // Put sets the text of a piece.
 func (s *Spool) Put(p Piece, print func(io.Writer) error) {
-	if s.Pieces == nil {
-		s.Pieces = map[Piece]*io.SectionReader{}
+	if s.pieces == nil {
+		s.pieces = map[Piece]*io.SectionReader{}
 		s.zip, _ = flate.NewWriter(nil, flate.BestSpeed) // the level is valid
 	}
 	var packed bytes.Buffer
 	s.zip.Reset(&packed)
 	s.err = cmp.Or(s.err, print(s.zip), s.zip.Close())
 	at, n := s.size, int64(packed.Len())
-	s.Pieces[p] = io.NewSectionReader(bytes.NewReader(packed.Bytes()), 0, n)
-	if s.size += n; s.size > SpoolMemory && s.File == nil {
-		s.File, _ = durable.CreateUnnamed(os.TempDir())
+	s.pieces[p] = io.NewSectionReader(bytes.NewReader(packed.Bytes()), 0, n)
+	if s.size += n; s.size > spoolMemory && s.file == nil {
+		s.file, _ = durable.CreateUnnamed(os.TempDir())
 	}
-	if s.File != nil {
-		if _, err := s.File.WriteAt(packed.Bytes(), at); err == nil {
-			s.Pieces[p] = io.NewSectionReader(s.File, at, n)
+	if s.file != nil {
+		if _, err := s.file.WriteAt(packed.Bytes(), at); err == nil {
+			s.pieces[p] = io.NewSectionReader(s.file, at, n)
 		}
 	}
 }
 
-// WriteTo writes the text of a piece, once.
-func (s *Spool) WriteTo(w io.Writer, p Piece) error {
-	if s.err == nil && s.Pieces[p] != nil {
-		_, s.err = io.Copy(w, flate.NewReader(s.Pieces[p]))
+// WritePiece writes the text of a piece, once.
+func (s *Spool) WritePiece(w io.Writer, p Piece) error {
+	if s.err == nil && s.pieces[p] != nil {
+		_, s.err = io.Copy(w, flate.NewReader(s.pieces[p]))
 	}
 	return s.err
 }
 
 func (s *Spool) Close() {
-	if s.File != nil {
-		s.File.Close()
+	if s.file != nil {
+		s.file.Close()
 	}
 }

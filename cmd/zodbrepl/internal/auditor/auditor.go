@@ -1,0 +1,207 @@
+package auditor
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/audit"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/transport"
+)
+
+// Interval is how often a service asks whether a turn is due. Tests change it.
+var Interval = time.Minute
+
+// HealLimit bounds a turn for which backups wait.
+const HealLimit = 5 * time.Minute
+
+// Runner takes the turns of the audit that follow backups and shipments. They never change the result of those.
+type Runner struct {
+	DB      site.Database
+	Repo    backend.Dir
+	Targets []site.Address
+	Blobs   string
+	Data    string // that is backed up; "": the command only ships, and audits no live blobs
+	IsLive  bool
+	To      transport.Options // with the logger
+	Retries bool              // see audit.Occasion
+
+	// endings has the last outcome of the work on each copy: "" is the repository.
+	endings sync.Map
+	// stalled has the last audit.FoundByStandbys of each target.
+	stalled sync.Map
+}
+
+// ending is how a backup or a shipment has ended.
+type ending struct {
+	isOpen    bool // the copy answers, and this host may write there
+	suspicion string
+}
+
+// MayBeDamage includes a divergence: that is how an entry with one changed digit looks.
+func MayBeDamage(err error) bool {
+	return fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen) || errors.Is(err, fault.Diverged) ||
+		errors.Is(err, layers.ErrNameTaken)
+}
+
+func endingOf(err error) ending {
+	if err == nil {
+		return ending{isOpen: true}
+	}
+	if !MayBeDamage(err) {
+		return ending{}
+	}
+	return ending{true, fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, fault.IdentityOf(err))))}
+}
+
+// BackedUp notes how a backup has ended. While backups fail, the copies matter most, so they are audited without a
+// shipment, unless this host is not the one to work there now.
+func (a *Runner) BackedUp(err error) {
+	if err == nil && a.Data != "" {
+		auditstate.Used{Data: a.Data, Blobs: site.Absolute(a.Blobs)}.NoteRepository(a.Repo)
+	}
+	o := endingOf(err)
+	others := []error{fault.Refused, fault.Busy, fault.Usage, fault.Unreachable, fault.LaterFormat}
+	o.isOpen = !slices.ContainsFunc(others, func(kind error) bool { return errors.Is(err, kind) })
+	if a.endings.Store("", o); err != nil && o.isOpen && audit.BacksUpInto(a.Repo) {
+		for _, target := range a.Targets {
+			a.endings.LoadOrStore(target.String(), endingOf(nil))
+		}
+	}
+}
+
+// Shipped notes the result of transport.Ship. It also fails for a file that the repository has lost.
+func (a *Runner) Shipped(results []transport.TargetResult, err error) {
+	failures := joined(cmp.Or(joined(err)...))
+	for _, r := range results {
+		o := endingOf(nil)
+		if r.Error != "" { // the errors of the targets are joined in their order
+			o, failures = endingOf(failures[0]), failures[1:]
+		}
+		if len(r.Standbys) > 0 { // not every shipment reads them
+			a.stalled.Store(r.Target, audit.FoundByStandbys(r.Standbys))
+		}
+		if a.endings.Store(r.Target, o); o.isOpen {
+			a.endings.CompareAndSwap("", endingOf(nil), o)
+		}
+	}
+}
+
+// joined undoes errors.Join.
+func joined(err error) []error {
+	if all, ok := err.(interface{ Unwrap() []error }); ok {
+		return all.Unwrap()
+	}
+	return nil
+}
+
+// Turn audits the repository first, since the others are healed from it. It reports whether it has healed any.
+func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
+	s := OpenSite(a.DB, a.Repo, a.Targets, a.To)
+	defer s.Close()
+	s.Blobs, s.MayWrite = a.Blobs, true
+	for i, where := range append([]site.Address{{}}, a.Targets...) {
+		known, _ := a.endings.Load(where.String())
+		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || audit.BacksUpInto(a.Repo)) {
+			if stalled, ok := a.stalled.Load(where.String()); ok {
+				o.suspicion = cmp.Or(o.suspicion, stalled.(string))
+			}
+			res := s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.Retries})
+			hasHealed = hasHealed || res.Healed > 0
+		}
+	}
+	known, _ := a.endings.Load("")
+	if o, _ := known.(ending); o.isOpen && a.Data != "" && a.Blobs != "" && ctx.Err() == nil {
+		dir := site.Absolute(a.Blobs)
+		live := audit.Live{Data: a.Data, Blobs: dir, Records: auditstate.Of{Repository: a.Repo, Copy: dir},
+			IsBeside: a.IsLive, Log: s.Log}
+		if audit.BacksUpInto(a.Repo) && live.IsDue(ctx) {
+			live.Turn(ctx, a.Repo, hints.Own(ctx, a.Repo).Log.Head)
+		}
+	}
+	return hasHealed
+}
+
+// Heal is incremental.BackupOptions.Heal. No increment is made meanwhile, so a full backup is better than a long wait.
+func (a *Runner) Heal(ctx context.Context) {
+	ctx, cancel := clock.Within(ctx, HealLimit)
+	defer cancel()
+	s := OpenSite(a.DB, a.Repo, a.Targets, a.To)
+	defer s.Close()
+	if s.Blobs, s.MayWrite = a.Blobs, true; audit.BacksUpInto(a.Repo) {
+		s.Turn(ctx, s.Copies[0], audit.Occasion{IsAsked: true})
+	}
+}
+
+// Prepare heals the entries of a repository that has lost its hints. Nothing else shows a changed digit in the newest
+// one, and a backup would continue it for good.
+func (a *Runner) Prepare(ctx context.Context) {
+	if len(a.Targets) == 0 || hints.Own(ctx, a.Repo).Log.Head != (history.Ref{}) {
+		return
+	}
+	if entries, _ := a.Repo.List(ctx, history.Dir); len(entries) == 0 {
+		return
+	}
+	ctx, cancel := clock.Within(ctx, HealLimit)
+	defer cancel()
+	to := a.To
+	to.Timeout = app.ShortPatience
+	s := OpenSite(a.DB, a.Repo, a.Targets, to)
+	defer s.Close()
+	if s.MayWrite = true; s.CompareEntries(ctx, s.Copies[1:]...) {
+		s.Heal(ctx, s.Copies[0], nil)
+	}
+}
+
+// InBackground takes the turns of a service, with connections of their own, until stop is called.
+func InBackground(ctx context.Context, turn func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	wait := clock.Every(Interval, func() { turn(ctx) })
+	return func() { cancel(); wait() }
+}
+
+// OpenSite returns a repository and its targets, in this order. None is connected to before it is needed.
+func OpenSite(db site.Database, repo backend.Dir, targets []site.Address, to transport.Options) audit.Site {
+	s := audit.Site{Repository: repo, Log: to.Log, Copies: []audit.Copy{{Place: repo, Dir: string(repo), IsOwn: true}}}
+	for _, where := range targets {
+		s.Copies = append(s.Copies, openCopy(where, to))
+	}
+	s.Others = &audit.Others{Open: func() (copies []audit.Copy) {
+		ctx := context.Background()
+		others, areRemembered := db.OtherTargets(ctx, repo, targets)
+		for _, where := range others {
+			c := openCopy(where, to)
+			if areRemembered {
+				c.Hint = hints.FileOfTarget(ctx, repo, where.String())
+			}
+			if c.Place != nil {
+				copies = append(copies, c)
+			}
+		}
+		return copies
+	}}
+	return s
+}
+
+func openCopy(where site.Address, to transport.Options) audit.Copy {
+	c := audit.Copy{Dir: where.Dir}
+	to.MayBegin = false
+	if c.Place, c.Err = transport.OpenWith(where.String(), to); c.Err != nil { // its key cannot be read
+		c.Place, _ = transport.OpenWith(where.WithoutKey().String(), to) // the commands have checked its name
+	}
+	return c
+}

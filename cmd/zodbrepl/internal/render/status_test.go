@@ -1,0 +1,32 @@
+package render
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
+)
+
+func TestATerminalCallsASupersededHostTheFormerMaster(t *testing.T) {
+	var s monitor.Status
+	s.Data, s.Role, s.Condition.Name = "Data.fs", "promoted", node.ConditionSuperseded
+	s.Others = []monitor.OtherMaster{{Host: "bms2", Epoch: 3, Relation: node.ConditionSuperseded}}
+	atTerminal := map[string]string{}
+	for _, row := range NodeRows(s, true, time.Time{}) {
+		atTerminal[row.Label] = row.AtTerminal
+	}
+	require.Equal(t, "former master", atTerminal["role"])
+	require.Equal(t, "the new master is host bms2, epoch 3", atTerminal["other"])
+}
+
+func TestTheGravestFindingOfAllDatabasesComesFirst(t *testing.T) {
+	all := []Checked{{Label: "a"}, {Label: "b"}}
+	all[0].Findings = []monitor.Finding{{Level: monitor.Warning, Text: "old"}, {Level: monitor.Unknown, Text: "slow"}}
+	all[1].Findings = []monitor.Finding{{Level: monitor.Critical, Text: "damaged", Next: "repair"}}
+	require.Equal(t, "CRITICAL   b: damaged\nnext       repair\nUNKNOWN    a: slow\nWARNING    a: old\n\n",
+		ui.Screen{}.Text(FindingRows(all)))
+}
