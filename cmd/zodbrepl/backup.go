@@ -118,8 +118,8 @@ type backupOptions struct {
 func (o *backupOptions) Flags() []cli.Flag {
 	own := slices.Concat([]cli.Flag{o.DataFlag("the live `DATA.FS`"), o.DirFlag()}, o.fullFlags(), []cli.Flag{
 		app.OptionalFlag(&o.name, "name", "give the recovery point a `NAME`, such as before-upgrade; prune keeps it"),
-		app.BoolFlag(&o.deep, "deep", "first compare everything that is backed up with Data.fs, not only its end; with "+
-			"--blobs, also read the blobs in the repository, and replace damaged ones"),
+		app.BoolFlag(&o.deep, "deep", "first compare everything that is backed up with Data.fs, not only its end; "+
+			"with --blobs, also read the blobs in the repository, and replace damaged ones"),
 		app.TextFlag(&o.codec, "codec", "", "how increments are compressed: `CODEC` is gzip, zstd or none; repozo "+
 			"cannot read zstd. The default is zstd if the repository has zstd increments, else gzip"),
 		app.IntFlag(&o.level, "level", 0, "the `LEVEL` of compression: gzip 1 (fastest) to 9 (smallest), zstd 1 to 4"),

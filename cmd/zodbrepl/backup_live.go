@@ -35,7 +35,8 @@ type liveOptions struct {
 
 func (o *liveOptions) liveFlags() []cli.Flag {
 	return append([]cli.Flag{
-		app.BoolFlag(&o.live, "live", "keep running, and copy each commit to the repository and the targets immediately"),
+		app.BoolFlag(&o.live, "live",
+			"keep running, and copy each commit to the repository and the targets immediately"),
 		app.TimeFlag(&o.incrementEvery, "increment-every", live.DefaultEvery,
 			"with --live: write an increment every `TIME`"),
 		app.TextFlag(&o.incrementSize, "increment-size", "16M",

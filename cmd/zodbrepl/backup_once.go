@@ -184,4 +184,5 @@ func printBackup(w io.Writer, r incremental.BackupResult) {
 	}
 }
 
+// LegacyName is for ui.DocumentOf.
 func (backupDocument) LegacyName() string { return "backup" }

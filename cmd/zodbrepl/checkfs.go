@@ -58,9 +58,10 @@ objects, and the earliest pack time that is safe. This is not an error.`,
 		Use:      site.Examines,
 		Is:       app.Portable,
 		Settings: "data repository blobs" + app.PlaceSettings,
-		Unused:   []app.Unused{{Options: "blobs", Why: "requires --objects", When: func(v *app.Values) bool { return !v.IsOn("objects") }}},
-		Options:  func() app.Options { return &checkFSOptions{} },
-		Run:      app.Each(runCheckFS),
+		Unused: []app.Unused{{Options: "blobs", Why: "requires --objects",
+			When: func(v *app.Values) bool { return !v.IsOn("objects") }}},
+		Options: func() app.Options { return &checkFSOptions{} },
+		Run:     app.Each(runCheckFS),
 	}
 }
 
@@ -72,7 +73,8 @@ type checkFSOptions struct {
 func (o *checkFSOptions) Flags() []cli.Flag {
 	return o.WithPlace(o.DataFlag("the `DATA.FS` to check"),
 		app.BoolFlag(&o.objects, "objects", "also examine the pickle and the references of every object"),
-		app.TextFlag(&o.Blobs, "blobs", "", "with --objects, look for the file of every blob in the blob directory `DIR`"),
+		app.TextFlag(&o.Blobs, "blobs", "",
+			"with --objects, look for the file of every blob in the blob directory `DIR`"),
 		app.TextFlag(&o.Repository, "repository r", "",
 			"the `REPOSITORY` with the backups of DATA.FS; it is read only for damaged objects"),
 		o.JSONFlag())
@@ -245,9 +247,10 @@ func printHealth(w io.Writer, h filestorage.FileReport, isTerminal bool) {
 			break
 		}
 		plain.Fprintf(w, "note: a pack to a time before %s changes oid %s (transaction %s): it has the data of "+
-			"transaction %s, and would have that of %s; pack to a later time\n", ui.TIDTimeText(p.Before), p.OID, p.TID,
-			revisionText(p.DataTID), revisionText(p.Packed))
+			"transaction %s, and would have that of %s; pack to a later time\n", ui.TIDTimeText(p.Before), p.OID,
+			p.TID, revisionText(p.DataTID), revisionText(p.Packed))
 	}
 }
 
+// LegacyName is for ui.DocumentOf.
 func (checkFSDocument) LegacyName() string { return "check-fs" }

@@ -70,7 +70,8 @@ func TestNoCommandRefusesAValueThatTheCheckAccepts(t *testing.T) {
 					}
 					left--
 					args := strings.Fields("zodbrepl " + lines[command])
-					isLive := command == "backup" && app.FindFlag(new(liveOptions).liveFlags(), optionOfSetting(s, command)) != nil
+					isLive := command == "backup" &&
+						app.FindFlag(new(liveOptions).liveFlags(), optionOfSetting(s, command)) != nil
 					if isLive {
 						args = append(args, "--live")
 					}

@@ -42,7 +42,8 @@ func (d *damagedObjects) addReported(r *scrub.Report, data string, err error) {
 
 // places finds their paths in a Data.fs, or without one in a repository, which may be nil. A failure costs only the
 // paths: the damage is recorded and reported all the same.
-func (d *damagedObjects) places(ctx context.Context, p *ui.StepProgress, data string, repo backend.Source) []browse.Place {
+func (d *damagedObjects) places(ctx context.Context, p *ui.StepProgress, data string,
+	repo backend.Source) []browse.Place {
 	r := p.Request()
 	if app.IsRegularFile(data) {
 		r.Data = data

@@ -77,7 +77,8 @@ func TestOptionsSettingsAndVariablesHaveOneSyntax(t *testing.T) {
 			check := func(line, variable string, args ...string) {
 				require.NoError(t, os.WriteFile("z", []byte("data: /d\nrepository: /r\n"+line), 0o600))
 				t.Setenv(variableOf(s), variable)
-				l, err := app.Parse(append([]string{"zodbrepl", "backup", "--config=z"}, args...), io.Discard, io.Discard)
+				l, err := app.Parse(append([]string{"zodbrepl", "backup", "--config=z"}, args...), io.Discard,
+					io.Discard)
 				require.NoError(t, err)
 				v, err := l.Command.NewValues(l.Given...)
 				require.NoError(t, err)

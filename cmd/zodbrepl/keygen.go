@@ -47,7 +47,8 @@ type keygenOptions struct {
 
 func (o *keygenOptions) Flags() []cli.Flag {
 	return []cli.Flag{
-		app.Needed{StringFlag: app.TextFlag(&o.output, "output o", "", "write writer.key and recovery.key into `DIR`, which is created")},
+		app.Needed{StringFlag: app.TextFlag(&o.output, "output o", "",
+			"write writer.key and recovery.key into `DIR`, which is created")},
 		app.TextFlag(&o.recovery, "recovery-key", "",
 			"make no new keys, but derive writer.key again from the recovery.key in `FILE`"),
 		o.JSONFlag(),

@@ -50,7 +50,8 @@ func (o *listOptions) Flags() []cli.Flag {
 	return o.WithPlace(
 		o.RepositoryFlag(),
 		app.BoolFlag(&o.increments, "increments i", "print a line for every increment of each chain"),
-		app.TextFlag(&o.chain, "chain", "", "list only the chain whose full backup has this `STAMP`, with its increments"),
+		app.TextFlag(&o.chain, "chain", "",
+			"list only the chain whose full backup has this `STAMP`, with its increments"),
 		o.JSONFlag(),
 	)
 }
@@ -79,8 +80,8 @@ func runList(ctx context.Context, o *listOptions, out *ui.Console) error {
 	all, n := o.increments || o.chain != "", 0
 	style := ui.TableStyle{IsTerminal: ui.IsTerminal(out.Stdout)}
 	if !all {
-		style.Row(table, "CHAIN", ui.Detail{Cell: "ENTRIES"}, "INCREMENTS", "RAW", "STORED", "BLOBS", ui.Detail{Cell: "LAST TID"},
-			"LAST TIME")
+		style.Row(table, "CHAIN", ui.Detail{Cell: "ENTRIES"}, "INCREMENTS", "RAW", "STORED", "BLOBS",
+			ui.Detail{Cell: "LAST TID"}, "LAST TIME")
 	}
 	listing, err := c.Repo.List(ctx, func(chain *repository.ListedChain) {
 		defer func() { chain.Increments = nil }()
@@ -90,7 +91,9 @@ func runList(ctx context.Context, o *listOptions, out *ui.Console) error {
 		case out.JSON:
 			ui.SpoolList(&increments, ui.Piece{Chain: n, Key: "increments"}, chain.Increments, listingOf)
 		case all:
-			increments.Put(ui.Piece{Chain: n}, func(w io.Writer) error { return render.PrintIncrements(style, w, *chain) })
+			increments.Put(ui.Piece{Chain: n}, func(w io.Writer) error {
+				return render.PrintIncrements(style, w, *chain)
+			})
 		default:
 			render.PrintChain(style, table, *chain)
 		}

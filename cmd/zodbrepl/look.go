@@ -36,13 +36,15 @@ reports that with the rest, and exits with code 4 for damage, else 1.`
 // lookCommand completes the definition of such a command.
 func lookCommand(c *app.Command) *app.Command {
 	c.Arguments, c.Text, c.Codes = []string{"[PATH]"}, c.Text+lookText, []int{4, 5, 6, 75}
-	c.Use, c.Is, c.Settings = site.Examines|site.Decrypts, app.Portable, "repository blobs jobs scratch"+app.PlaceSettings
+	c.Use = site.Examines | site.Decrypts
+	c.Is = app.Portable
+	c.Settings = "repository blobs jobs scratch" + app.PlaceSettings
 	c.Unused = append(c.Unused, unusedWithData)
 	return c
 }
 
-var unusedWithData = app.Unused{Options: "repository scratch jobs", Why: "cannot be used with --data, which is read as it is",
-	When: app.With("data")}
+var unusedWithData = app.Unused{Options: "repository scratch jobs",
+	Why: "cannot be used with --data, which is read as it is", When: app.With("data")}
 
 const defaultScratch = "/var/tmp"
 
@@ -115,7 +117,8 @@ func (o *objectOptions) lookRequest(p *ui.StepProgress) (r browse.Request, err e
 
 // look calls ask with the copy that has the moment. With isSearch and without --at, it goes on to the other copies
 // until one has the object. ask may be called again after an error.
-func (o *objectOptions) look(ctx context.Context, p *ui.StepProgress, isSearch bool, ask func(browse.Request) error) error {
+func (o *objectOptions) look(ctx context.Context, p *ui.StepProgress, isSearch bool,
+	ask func(browse.Request) error) error {
 	r, err := o.lookRequest(p)
 	if err != nil {
 		return err

@@ -31,7 +31,8 @@ each with the command that exports it. It reads the earlier chains for the
 time before the last pack; --since ends that search.`,
 		Example: "zodbrepl ls /Plone/news --at 'last tuesday' -r /var/backups/zodb",
 		Usual:   "repository data at deleted since",
-		Unused:  []app.Unused{{Options: "since", Why: "requires --deleted", When: func(v *app.Values) bool { return !v.IsOn("deleted") }}},
+		Unused: []app.Unused{{Options: "since", Why: "requires --deleted",
+			When: func(v *app.Values) bool { return !v.IsOn("deleted") }}},
 		Options: func() app.Options { return &lsOptions{} },
 		Run:     app.Each(runLs),
 	})
@@ -80,7 +81,7 @@ type itemPrinter struct {
 	count int
 }
 
-// itemsBegin is the beginning of a look.Listing in JSON.
+// itemsBegin is the beginning of a browse.Listing in JSON.
 const itemsBegin = "{\n  \"items\": ["
 
 func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {

@@ -1,9 +1,9 @@
 // Command zodbrepl replicates a ZODB Data.fs: incremental backups into a repository that repozo reads, a standby that
 // can be promoted, and recovery of any moment.
 //
-// A command is a definition, an options struct with its flags, and a function; list.go is a small example. parse reads
-// the command line, resolve adds the environment and the configuration to get the options for each database, and
-// each calls the function with them, between the operator's hooks.
+// A command is a definition, an options struct with its flags, and a function; list.go is a small example. This
+// package has the commands, which commands.go registers. They share the packages below internal/: app turns a command
+// line into the options for each database and calls the function between the operator's hooks, and ui prints.
 package main
 
 import (

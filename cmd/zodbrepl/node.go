@@ -43,12 +43,12 @@ func (o *nodeOptions) nodeFlags() []cli.Flag {
 		app.TextFlag(&o.maxDrillAge, "max-drill-age", "",
 			"CRITICAL when no zodbrepl drill has succeeded within `AGE`: 30d"+app.InMonths+
 				". By default there is no limit"),
-		app.TextFlag(&o.maxVerifyAge, "max-verify-age", "", "CRITICAL when zodbrepl verify --max-time has not read the "+
-			"whole repository within `AGE`"+app.InMonths+". By default there is no limit"),
-		app.TextFlag(&o.maxAuditAge, "max-audit-age", "", "WARNING when no backup or shipment has audited the repository "+
-			"or a target within `AGE`"+app.InMonths+". By default there is no limit"),
-		app.TextFlag(&o.maxCopyVerifyAge, "max-copy-verify-age", "", "WARNING when zodbrepl verify has made no progress "+
-			"in the repository or a target within `AGE`"+app.InMonths+". By default there is no limit"),
+		app.TextFlag(&o.maxVerifyAge, "max-verify-age", "", "CRITICAL when zodbrepl verify --max-time has not read "+
+			"the whole repository within `AGE`"+app.InMonths+". By default there is no limit"),
+		app.TextFlag(&o.maxAuditAge, "max-audit-age", "", "WARNING when no backup or shipment has audited the "+
+			"repository or a target within `AGE`"+app.InMonths+". By default there is no limit"),
+		app.TextFlag(&o.maxCopyVerifyAge, "max-copy-verify-age", "", "WARNING when zodbrepl verify has made no "+
+			"progress in the repository or a target within `AGE`"+app.InMonths+". By default there is no limit"),
 		app.TextFlag(&o.minFree, "min-free", "1G",
 			"CRITICAL when a disk with a repository has less than `SIZE` free: 500M, 20G"),
 		app.TextFlag(&o.minFreeFor, "min-free-for", "7d",

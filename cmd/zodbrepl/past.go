@@ -19,7 +19,8 @@ import (
 
 // pastReader reads what only the page shows of a database. It has a connection of its own.
 // It takes turns with the readings of the status, and lets them pass between the chains of a long history.
-func pastReader(ctx context.Context, c *app.Common, probes *timeout.Probes, log *slog.Logger, t turn) *monitor.PastReader {
+func pastReader(ctx context.Context, c *app.Common, probes *timeout.Probes, log *slog.Logger,
+	t turn) *monitor.PastReader {
 	return &monitor.PastReader{Read: func() monitor.Past {
 		release := t.take()
 		defer func() { release() }()

@@ -103,8 +103,8 @@ func (o *pruneOptions) Flags() []cli.Flag {
 			"keep all recovery points within `AGE` of the newest: 14d, 2w, 1y6mo"+app.InMonths),
 		app.BoolFlag(&o.cutChains, "cut-chains",
 			"also remove the deltas after the last retained recovery point of a chain"),
-		app.BoolFlag(&o.orphans, "orphans", "also remove the rest of a chain from which another program has removed a "+
-			"part, and blobs that are in no blob list"),
+		app.BoolFlag(&o.orphans, "orphans", "also remove the rest of a chain from which another program has removed "+
+			"a part, and blobs that are in no blob list"),
 		app.OptionalFlag(&o.quarantineAge, "quarantine-age",
 			"also remove files that have been in quarantine for `AGE`: 90d"+app.InMonths+". By default they are kept"),
 		app.BoolFlag(&o.ignoreStandbys, "ignore-standbys",
@@ -112,7 +112,8 @@ func (o *pruneOptions) Flags() []cli.Flag {
 		app.BoolFlag(&o.ignoreDamage, "ignore-damage",
 			"also remove backups that may have the last good copy of data that is known to be damaged, and give up "+
 				"the stale transactions that a promotion has left"),
-		app.ListFlag(&o.dropNames, "drop-name", "first drop the `NAME` of a recovery point, so that it is no longer kept"),
+		app.ListFlag(&o.dropNames, "drop-name",
+			"first drop the `NAME` of a recovery point, so that it is no longer kept"),
 		o.DryRunFlag(), o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
@@ -229,8 +230,8 @@ func printPrune(w io.Writer, r retention.Result) {
 		} else if c.Removed > 0 {
 			gone = fmt.Sprintf("the last %d", c.Removed)
 		}
-		plain.Fprintf(t, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, c.Increments, ui.TimeText(c.First), ui.TimeText(c.Last),
-			units.Bytes(c.Stored), gone, cmp.Or(strings.Join(c.Reasons, ", "), "-"))
+		plain.Fprintf(t, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", c.Chain, c.Increments, ui.TimeText(c.First),
+			ui.TimeText(c.Last), units.Bytes(c.Stored), gone, cmp.Or(strings.Join(c.Reasons, ", "), "-"))
 	}
 	t.Flush()
 	if r.Expired > 0 {

@@ -66,7 +66,8 @@ func TestAChainThatNoRoundHasSeenIsMissed(t *testing.T) {
 			s.configure("targets: ['WRITE']\nkeep-last: 1")
 			var busy []*backend.Lock
 			for _, where := range []string{site.Absolute("repo"), s.dir} {
-				lock, err := auditstate.Of{Repository: "repo", Copy: where}.Lock(t.Context(), string(auditstate.Present))
+				lock, err := auditstate.Of{Repository: "repo", Copy: where}.Lock(t.Context(),
+					string(auditstate.Present))
 				require.NoError(t, err)
 				busy = append(busy, lock)
 			}

@@ -100,12 +100,12 @@ func (o *recoverOptions) Flags() []cli.Flag {
 		app.TextFlag(&o.output, "output o", "", "write `DATA.FS`. An existing file is replaced after everything was "+
 			"verified; an earlier recovery is extended"),
 		app.AtFlag(&o.at, "recover takes the latest, or asks at a terminal"),
-		app.BoolFlag(&o.ifMissing, "if-missing", "recover only a missing or empty DATA.FS, unless the repository and its "+
-			"targets are new; DATA.FS is by default the configured one"),
+		app.BoolFlag(&o.ifMissing, "if-missing", "recover only a missing or empty DATA.FS, unless the repository and "+
+			"its targets are new; DATA.FS is by default the configured one"),
 		app.BoolFlag(&o.discard, "discard",
 			"also replace a DATA.FS with committed transactions that are not backed up: they are lost"),
-		app.BoolFlag(&o.unverified, "unverified", "if the backup fails verification, write a new DATA.FS from its whole "+
-			"files anyway, as repozo does, and exit with code 4"),
+		app.BoolFlag(&o.unverified, "unverified", "if the backup fails verification, write a new DATA.FS from its "+
+			"whole files anyway, as repozo does, and exit with code 4"),
 		app.TextFlag(&o.Blobs, "blobs", "",
 			"also recover the blobs, into `DIR`: the blob directory of DATA.FS, and of no other Data.fs"),
 		app.BoolFlag(&o.NoBlobs, "no-blobs", "do not warn that blobs are not recovered: another tool restores them"),
@@ -113,8 +113,8 @@ func (o *recoverOptions) Flags() []cli.Flag {
 			"repository's; without --deep, only sizes are compared"),
 		app.BoolFlag(&o.SkipMissingBlobs, "skip-missing-blobs",
 			"skip blobs that are missing from the repository, and list them"),
-		app.BoolFlag(&o.BlobLink, "blob-link", "hard-link blobs into DIR instead of copying them, if it is on the file "+
-			"system of the repository. They are not read, and damage to a blob then also damages its backup"),
+		app.BoolFlag(&o.BlobLink, "blob-link", "hard-link blobs into DIR instead of copying them, if it is on the "+
+			"file system of the repository. They are not read, and damage to a blob then also damages its backup"),
 		o.DryRunFlag(),
 		app.BoolFlag(&o.stdout, "stdout", "write the Data.fs to standard output"),
 		o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),

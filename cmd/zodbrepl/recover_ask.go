@@ -41,7 +41,8 @@ func (o *recoverOptions) isAsking(out *ui.Console) bool {
 // is asked for again.
 func (o *recoverOptions) askMoment(ctx context.Context, out *ui.Console) (at moment.Value, err error) {
 	w, m := out.ResultWriter(), restore.Moments{}
-	err = copysearch.WithValue(ctx, &o.Common, moment.Value{Latest: true}, out, func(source backend.Place, _ restore.Moment) (err error) {
+	latest := moment.Value{Latest: true}
+	err = copysearch.WithValue(ctx, &o.Common, latest, out, func(source backend.Place, _ restore.Moment) (err error) {
 		m, err = restore.FindMoments(ctx, source, shownMoments)
 		return err
 	})
@@ -51,8 +52,9 @@ func (o *recoverOptions) askMoment(ctx context.Context, out *ui.Console) (at mom
 	printMoments(w, m)
 	in := bufio.NewReader(os.Stdin)
 	for {
-		answer, err := ui.ReadLine(ctx, in, w, "Recover up to and including which transaction? Type a number, a value "+
-			"as for --at, or Enter for the newest:", "--at latest recovers the newest transaction without asking")
+		answer, err := ui.ReadLine(ctx, in, w, "Recover up to and including which transaction? Type a number, a "+
+			"value as for --at, or Enter for the newest:",
+			"--at latest recovers the newest transaction without asking")
 		if err != nil {
 			return at, err
 		}

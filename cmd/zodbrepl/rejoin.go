@@ -77,7 +77,8 @@ func (o *rejoinOptions) Flags() []cli.Flag {
 		o.DataFlag("the former master's `DATA.FS`"),
 		app.Needed{StringFlag: app.TextFlag(&o.From, "from", "",
 			"the `REPOSITORY` that the new master backs up into: a directory, or "+transport.RemoteForms())},
-		app.TextFlag(&o.Blobs, "blobs", "", "the blob directory `DIR` of this host; by default the one that watch used"),
+		app.TextFlag(&o.Blobs, "blobs", "",
+			"the blob directory `DIR` of this host; by default the one that watch used"),
 		o.DryRunFlag(),
 		app.BoolFlag(&o.yieldPromotion, "yield-promotion",
 			"if both nodes were promoted to the same epoch: give up the promotion of this node"),
@@ -132,7 +133,8 @@ func printRejoinBriefly(w io.Writer, r rejoin.Result) {
 		plain.Fprintf(w, "  blobs saved in %s\n", r.SavedBlobs)
 	}
 	ui.PrintNext(w, "", r.Next)
-	ui.PrintNext(w, "", fmt.Sprintf("read the list in %s.txt, and redo on %s the changes that you need", r.Saved, r.Host))
+	ui.PrintNext(w, "", fmt.Sprintf("read the list in %s.txt, and redo on %s the changes that you need", r.Saved,
+		r.Host))
 }
 
 func printRejoin(w io.Writer, r rejoin.Result) {

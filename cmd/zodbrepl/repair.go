@@ -54,9 +54,10 @@ there, and exits with code 4.`,
 		Use:       site.Examines | site.Repairs | site.Decrypts,
 		Unchanged: "no intact data was changed",
 		Settings:  "data repository blobs jobs" + app.PlaceSettings,
-		Unused:    []app.Unused{{Options: "blobs", Why: "requires --data; a repository is repaired with its blobs", When: app.Without("data")}},
-		Options:   func() app.Options { return &repairOptions{} },
-		Run:       app.Each(runRepair),
+		Unused: []app.Unused{{Options: "blobs", Why: "requires --data; a repository is repaired with its blobs",
+			When: app.Without("data")}},
+		Options: func() app.Options { return &repairOptions{} },
+		Run:     app.Each(runRepair),
 	}
 }
 

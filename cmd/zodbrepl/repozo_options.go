@@ -99,7 +99,8 @@ func parseRepozo(args []string) (o repozoOptions, err error) {
 		})
 		return o, nil
 	}
-	paths := map[*string]func(string) (string, error){&o.file: app.CleanFile, &o.output: app.CleanFile, &o.blobs: app.CleanPath}
+	paths := map[*string]func(string) (string, error){&o.file: app.CleanFile, &o.output: app.CleanFile,
+		&o.blobs: app.CleanPath}
 	for path, clean := range paths {
 		if *path == "" {
 			continue

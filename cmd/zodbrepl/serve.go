@@ -50,7 +50,8 @@ the end.`,
 			{Options: app.ForHTTP + " http refresh from target max-age max-lag max-drill-age max-verify-age " +
 				"max-audit-age max-copy-verify-age min-free min-free-for",
 				Why: "cannot be used with --zeo, which serves only ZEO clients", When: app.With("zeo")},
-			{Options: "data blobs", Why: "cannot be used with --at, which recovers the Data.fs and its blobs", When: app.With("at")},
+			{Options: "data blobs", Why: "cannot be used with --at, which recovers the Data.fs and its blobs",
+				When: app.With("at")},
 			{Options: "repository scratch",
 				Why: "has no effect with --data, which is served as it is; to recover, replace --data with --at",
 				When: func(v *app.Values) bool {

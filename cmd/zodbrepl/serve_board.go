@@ -20,7 +20,7 @@ type board struct {
 }
 
 // turn lets one reading of a database run at a time, because each holds the listings of a repository in memory. One
-// that takes long or hangs delays the other by shortPatience only.
+// that takes long or hangs delays the other by app.ShortPatience only.
 type turn chan struct{}
 
 func (t turn) take() (release func()) {
@@ -45,7 +45,8 @@ func newBoard(ctx context.Context, nodes []observed, refresh time.Duration) boar
 }
 
 // serve answers until stop is called, and reads the nodes until ctx ends.
-func (b board) serve(ctx context.Context, command string, o app.HTTPOptions, log *slog.Logger) (stop func(), err error) {
+func (b board) serve(ctx context.Context, command string, o app.HTTPOptions,
+	log *slog.Logger) (stop func(), err error) {
 	if stop, err = o.ServeHTTP(ctx, command, b.Handler(), log); err != nil {
 		return nil, err
 	}

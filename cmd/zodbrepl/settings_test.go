@@ -207,8 +207,8 @@ func TestAProcessHasOneNodeName(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "z.yaml")
 	request := func(content string, args ...string) (*app.Request, error) {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o644))
-		return app.NewRequest(t.Context(), append([]string{"zodbrepl", "verify", "--config", path}, args...), io.Discard,
-			io.Discard)
+		return app.NewRequest(t.Context(), append([]string{"zodbrepl", "verify", "--config", path}, args...),
+			io.Discard, io.Discard)
 	}
 	const two = "storages: {a: {repository: /a}, b: {repository: /b}}\n"
 	r, err := request(two + "node-name: zeo-0")

@@ -66,7 +66,8 @@ environment, ~/.aws or a role. With --key, every target is encrypted.`,
 		Is:        app.NeedsTarget | app.ForEach | app.Hooked | app.Notifies | app.Pings | app.Overlaps,
 		Unchanged: "the repository and every increment already on a target are unchanged",
 		Settings:  "repository targets:target patches prune-targets" + app.PlaceSettings,
-		Unused: []app.Unused{{Options: "all anew prune-targets", Why: "cannot be used with --begin, which sends no backup",
+		Unused: []app.Unused{{Options: "all anew prune-targets",
+			Why:  "cannot be used with --begin, which sends no backup",
 			When: func(v *app.Values) bool { return v.IsOn("begin") }}},
 		Options: func() app.Options { return &shipOptions{} },
 		Run:     app.EachWithResult(runShip),
@@ -89,16 +90,16 @@ func (o *shipOptions) Flags() []cli.Flag {
 		app.BoolFlag(&o.anew, "anew",
 			"if a target holds another history, start it again: its contents are moved to quarantine; "+
 				"fill an emptied target without a warning from check"),
-		app.BoolFlag(&o.begin, "begin", "send no backup, but mark an unused prefix of a bucket as an empty target: once, "+
-			"before the first recover --if-missing of a new site"),
+		app.BoolFlag(&o.begin, "begin", "send no backup, but mark an unused prefix of a bucket as an empty target: "+
+			"once, before the first recover --if-missing of a new site"),
 		patchesFlag(&o.patches), pruneTargetsFlag(&o.pruneTargets),
 		o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
 func patchesFlag(on *bool) cli.Flag {
-	return app.BoolFlag(on, "patches", "send a pack as a patch to each target whose URL has no patches=no; repozo cannot "+
-		"read such a target")
+	return app.BoolFlag(on, "patches", "send a pack as a patch to each target whose URL has no patches=no; repozo "+
+		"cannot read such a target")
 }
 
 // With --begin nothing is shipped, so no ping may report that.

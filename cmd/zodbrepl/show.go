@@ -32,8 +32,12 @@ attributes. It reads the earlier chains for the time before the last pack;
 This reads every object of the database.`,
 		Example: "zodbrepl show /Plone/news/item --history -r /var/backups/zodb",
 		Usual:   "repository data at history referrers",
-		Unused: []app.Unused{{Options: "since", Why: "requires --history", When: func(v *app.Values) bool { return !v.IsOn("history") }},
-			{Options: "referrers", Why: "cannot be used with --history", When: func(v *app.Values) bool { return v.IsOn("history") }}},
+		Unused: []app.Unused{
+			{Options: "since", Why: "requires --history",
+				When: func(v *app.Values) bool { return !v.IsOn("history") }},
+			{Options: "referrers", Why: "cannot be used with --history",
+				When: func(v *app.Values) bool { return v.IsOn("history") }},
+		},
 		Options: func() app.Options { return &showOptions{} },
 		Run:     app.Each(runShow),
 	})

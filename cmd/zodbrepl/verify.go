@@ -78,8 +78,8 @@ func (o *verifyOptions) Flags() []cli.Flag {
 		app.TextFlag(&o.Data, "data f", "", "compare `DATA.FS` with the hashes of its backups"),
 		app.BoolFlag(&o.quick, "quick",
 			"check only stored sizes and SHA-256, and the sizes of blobs; decompress only increments without a hash"),
-		app.TextFlag(&o.Blobs, "blobs", "", "also check that the blob directory `DIR` has the blobs of the newest chain, "+
-			"and read them; with --quick, compare their sizes"),
+		app.TextFlag(&o.Blobs, "blobs", "", "also check that the blob directory `DIR` has the blobs of the newest "+
+			"chain, and read them; with --quick, compare their sizes"),
 		app.TimeFlag(&o.maxTime, "max-time", 0,
 			"start no new work after `TIME`; the next run with this option continues from there"),
 		app.TextFlag(&o.maxDownload, "max-download", "10GiB",
@@ -282,4 +282,5 @@ func (c *incrementChecks) print(w io.Writer, r verifyDocument) error {
 	return nil
 }
 
+// LegacyName is for ui.DocumentOf.
 func (verifyDocument) LegacyName() string { return "verify" }

@@ -27,8 +27,8 @@ import (
 
 // verifyData compares the Data.fs of -f, or the configured one, with the repository. The Report is nil if nothing was
 // compared. alone: the run verifies nothing else.
-func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, alone bool, out *ui.Console) (scrub.Result,
-	error) {
+func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, alone bool,
+	out *ui.Console) (scrub.Result, error) {
 	isAsked := o.Data != ""
 	if !isAsked && !o.quick && backend.RequireUnsealed(source) == nil {
 		o.Data = configuredData(&o.Common)
@@ -61,8 +61,8 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 	return scrub.Result{}, nil
 }
 
-func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alone bool, out *ui.Console) (scrub.Result,
-	error) {
+func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alone bool,
+	out *ui.Console) (scrub.Result, error) {
 	o.Data = site.Absolute(o.Data)
 	applied, err := node.AppliedTo(o.Data)
 	if err != nil {

@@ -74,7 +74,8 @@ the repository, of its status, and, for the watchdog, of its progress.`,
 		Unused: []app.Unused{
 			{Options: app.ForZEO + " zeo-blobs", Why: "requires --zeo", When: app.Without("zeo")},
 			{Options: app.ForHTTP, Why: "requires --http", When: app.Without("http")},
-			{Options: "exec", Why: "requires --accept-handover", When: func(v *app.Values) bool { return !v.IsOn("accept-handover") }},
+			{Options: "exec", Why: "requires --accept-handover",
+				When: func(v *app.Values) bool { return !v.IsOn("accept-handover") }},
 		},
 		Options: func() app.Options { return &watchOptions{} },
 		Run:     app.EachWithResult(runWatch),
@@ -97,13 +98,15 @@ func (o *watchOptions) Flags() []cli.Flag {
 			"the `REPOSITORY` to follow: a directory, or "+transport.RemoteForms()+" to pull from another host")},
 		o.DataFlag("the standby's `DATA.FS`; it is created if it does not exist"),
 		app.BoolFlag(&o.once, "once", "apply everything that has arrived, then exit"),
-		app.TimeFlag(&o.interval, "interval", standby.DefaultInterval, "the `TIME` between two polls of the repository"),
-		app.ListFlag(&o.refuseIfAddress, "refuse-if-address", "refuse while this host has the master's `ADDRESS`, an IP "+
-			"address or a name, which is resolved at each poll"),
-		app.BoolFlag(&o.acceptHandover, "accept-handover", "become the master when the master hands over to this standby"),
+		app.TimeFlag(&o.interval, "interval", standby.DefaultInterval,
+			"the `TIME` between two polls of the repository"),
+		app.ListFlag(&o.refuseIfAddress, "refuse-if-address", "refuse while this host has the master's `ADDRESS`, an "+
+			"IP address or a name, which is resolved at each poll"),
+		app.BoolFlag(&o.acceptHandover, "accept-handover",
+			"become the master when the master hands over to this standby"),
 		app.TextFlag(&o.exec, "exec", "", "with --accept-handover: the shell `COMMAND` that starts the ZEO server"),
-		app.TextFlag(&o.Blobs, "blobs", "", "the standby's blob directory `DIR`, to which the blobs of each increment "+
-			"are copied first; by default that of the previous run"),
+		app.TextFlag(&o.Blobs, "blobs", "", "the standby's blob directory `DIR`, to which the blobs of each "+
+			"increment are copied first; by default that of the previous run"),
 		app.BoolFlag(&o.noBlobs, "no-blobs", "do not copy blobs: another tool copies them"),
 		app.TimeFlag(&o.blobGrace, "blob-grace", standby.DefaultBlobGrace,
 			"keep a blob for `TIME` after a pack on the master has removed it"),
@@ -114,8 +117,8 @@ func (o *watchOptions) Flags() []cli.Flag {
 	), []cli.Flag{
 		app.TimeFlag(&o.maxLag, "max-lag", monitor.DefaultMaxLag,
 			"report unhealthy if the standby was last up to date more than `TIME` ago"),
-		app.TimeFlag(&o.maxQuiet, "max-quiet", 0, "report unhealthy if nothing was applied for longer than `TIME`, for "+
-			"a database that is never idle that long; by default there is no limit"),
+		app.TimeFlag(&o.maxQuiet, "max-quiet", 0, "report unhealthy if nothing was applied for longer than `TIME`, "+
+			"for a database that is never idle that long; by default there is no limit"),
 	}, o.ZEOFlags(), []cli.Flag{
 		app.TextFlag(&o.zeoBlobs, "zeo-blobs", "", "send ZEO clients the blobs in `DIR`, which the hosts share or "+
 			"another tool copies; by default the blobs that watch copies"),
@@ -152,7 +155,8 @@ func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error
 	}
 	defer stop()
 	ended, hooks := daemon.NotifySystemd(ctx, health, log), out.Notifier.Hooks
-	replays, lookedOut := replayed{Observer: health, Trail: hooks.Trail(ctx), command: o.AfterReplay}, daemon.LookOut(ctx, out.Notifier, health)
+	replays := replayed{Observer: health, Trail: hooks.Trail(ctx), command: o.AfterReplay}
+	lookedOut := daemon.LookOut(ctx, out.Notifier, health)
 	w.Source, w.Log, w.Observer = place, log, replays
 	if !o.once { // else its error is recorded like that of any command
 		record := func(err error) { app.RecordDamage(ctx, &o.Common, log, err) }

@@ -46,7 +46,8 @@ func (o *watchOptions) readers(h *monitor.Health, log *slog.Logger) (standby.Rea
 			"watch: --zeo and --once exclude each other: with --once, watch does not keep running")
 	}
 	if listen.Network == "tcp" && o.HTTP != "" {
-		if http, err := app.TCPAddress(o.Command, "http", o.HTTP); err != nil || app.AddressesOverlap(http, listen.Address) {
+		http, err := app.TCPAddress(o.Command, "http", o.HTTP)
+		if err != nil || app.AddressesOverlap(http, listen.Address) {
 			return nil, cmp.Or(err, error(fault.New(fault.Usage, "watch: --http and --zeo have the same port").
 				Remedy("give each a port of its own")))
 		}

@@ -33,6 +33,7 @@ type Advisor struct {
 	Recovery *RecoveryAdvice
 }
 
+// RecoveryAdvice has the options that say what a recovery writes.
 type RecoveryAdvice struct {
 	Output, Blobs, At string
 	Switches          map[string]bool

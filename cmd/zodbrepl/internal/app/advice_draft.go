@@ -20,11 +20,12 @@ type Draft struct {
 }
 
 type draftOption struct {
-	Name, Spelled, Value string       // name is the long one
+	Name, Spelled, Value string       // Name is the long one
 	isOptional           bool         // it is left out if its value is not known
 	address              site.Address // the value of a repository or target, or an argument
 }
 
+// NewDraft parses the words after the name of a suggested command.
 func NewDraft(c *Command, args []string) *Draft {
 	d := &Draft{Command: c, flags: c.FlagsOf(c.Options())}
 	for _, o := range legacy.RenamedOptions(c.Name) { // a stored finding may have them

@@ -84,7 +84,7 @@ type headed struct {
 	later bytes.Buffer // until then
 }
 
-// Unwrap is for fileOf.
+// Unwrap lets package ui recognize a terminal.
 func (h *headed) Unwrap() io.Writer { return h.Writer }
 
 func (h *headed) Write(b []byte) (int, error) {

@@ -42,7 +42,7 @@ type Command struct {
 	Run     func(context.Context, *Request) error
 
 	once            sync.Once
-	OptionBySetting map[string]string // see optionOf
+	OptionBySetting map[string]string // see OptionOf
 }
 
 // Trait is what sets a command apart. Shared code asks for a trait or a site.Use, never for the name of a command.
@@ -109,7 +109,7 @@ func CommandOf(args []string) *Command {
 	return cmp.Or(FindCommand(args[1]), &Command{})
 }
 
-// Options is the options struct of a command. Each embeds common.
+// Options is the options struct of a command. Each embeds Common.
 type Options interface {
 	// Flags returns the command's own flags, which write to the struct.
 	Flags() []cli.Flag
@@ -140,7 +140,7 @@ type Common struct {
 
 	// These options are on the command line.
 	IsDataTyped, IsRepositoryTyped, areTargetsTyped, IsKeyTyped bool
-	TypedKeeps                                                  []string // see givenKeeps
+	TypedKeeps                                                  []string // see GivenKeeps
 
 	moment        *sharedMoment // nil: --at is for this database alone
 	ExactAt       string        // --at as a suggested command repeats it; "": as it was given

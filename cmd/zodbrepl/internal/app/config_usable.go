@@ -104,6 +104,7 @@ func Conflict(s config.Storage) (name string, err error) {
 	return "", nil
 }
 
+// IsOn reports whether a setting that is a switch is turned on.
 func IsOn(s config.Storage, name string) bool {
 	on, _ := units.ParseSwitch(First(s, name))
 	return on

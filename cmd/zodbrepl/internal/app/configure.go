@@ -45,8 +45,8 @@ type ConfigFile struct {
 	parsed fs.FileInfo // of the file before it was parsed; nil: it was not
 	file   config.File
 	index  map[string]int  // of the databases in file, by name
-	all    []site.Settings // nil until databases is called
-	odd    []Oddity        // nil until oddities is called
+	all    []site.Settings // nil until Databases is called
+	odd    []Oddity        // nil until Oddities is called
 }
 
 // Read returns the configuration as it is now. A service must not prune by a retention that the operator has since
@@ -59,7 +59,7 @@ func (c *ConfigFile) Read() (config.File, error) {
 }
 
 func (c *ConfigFile) refresh() error {
-	now, _ := os.Stat(c.Path) // readConfig reports the error
+	now, _ := os.Stat(c.Path) // ReadConfig reports the error
 	if was := c.parsed; was != nil && now != nil && os.SameFile(was, now) && was.ModTime().Equal(now.ModTime()) &&
 		was.Size() == now.Size() && was.Mode() == now.Mode() {
 		return nil
@@ -109,7 +109,7 @@ func (c *ConfigFile) storage(name string) (config.Storage, error) {
 
 // Configure sets the options that are not on the command line, from the environment, then from the configuration. That
 // is read if a database is named, or if the command line does not say where to work. If it has several databases, and
-// the command is for all of them, configure returns them instead.
+// the command is for all of them, Configure returns them instead.
 func (v *Values) Configure() (several []config.Storage, err error) {
 	if !v.command.IsConfigurable() {
 		return nil, nil

@@ -49,4 +49,5 @@ func Keeping(err error, sentence string) error {
 	return fault.New(nil, "").Because(err).Keeping("%s", sentence)
 }
 
+// AsShown marks an error as printed, so that it only determines the exit code.
 func AsShown(err error) error { return &shownError{err} }

@@ -16,10 +16,12 @@ type Unused struct {
 	When    func(*Values) bool
 }
 
+// With returns the condition that an option has a value.
 func With(name string) func(*Values) bool {
 	return func(v *Values) bool { return v.Text(name) != "" }
 }
 
+// Without returns the condition that an option has no value.
 func Without(name string) func(*Values) bool {
 	return func(v *Values) bool { return v.Text(name) == "" }
 }

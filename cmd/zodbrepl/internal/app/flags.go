@@ -40,7 +40,7 @@ func isListFlag(f cli.Flag) bool {
 	return ok
 }
 
-// list is the value of an option that may be repeated. It splits nothing: see setting.split.
+// list is the value of an option that may be repeated. It splits nothing: see Setting.split.
 type list []string
 
 func (l *list) String() string { return strings.Join(*l, " ") }

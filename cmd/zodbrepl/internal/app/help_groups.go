@@ -45,7 +45,7 @@ func (g group) has(c *Command, f cli.Flag) bool {
 	return HasWord(g.Names, cmp.Or(pairsIn(c.ListedWith)[name], name))
 }
 
-// groupedFlags returns the flags of a command that are in no group, and those of each of optionGroups.
+// groupedFlags returns the flags of a command that are in no group, and those of each of OptionGroups.
 func (c *Command) groupedFlags() (own []cli.Flag, grouped [][]cli.Flag) {
 	grouped = make([][]cli.Flag, len(OptionGroups))
 	for _, f := range c.FlagsOf(c.Options()) {

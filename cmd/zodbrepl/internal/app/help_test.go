@@ -43,7 +43,7 @@ func listedCommands() (names []string) {
 // The time to start is most of a backup that finds nothing new.
 func TestACommandThatRunsPreparesNoHelp(t *testing.T) {
 	for _, name := range listedCommands() {
-		c := &Command{Name: name, Options: func() Options { return &Common{} }}
+		c := &Command{Options: func() Options { return &Common{} }}
 		help := askedHelp([]string{"zodbrepl", name, "--data=missing.fs", "--repository=missing"})
 		require.Equal(t, noHelp, help)
 		require.Empty(t, c.forParser(&CommandLine{}, help).CustomHelpTemplate)

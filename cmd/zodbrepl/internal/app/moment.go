@@ -67,6 +67,7 @@ func (c *Common) ReadMoment(ctx context.Context, at string, out *ui.Console) (mo
 	return m.value, m.err
 }
 
+// ParseAt parses a value of --at. If its zone is in doubt, ParseAt asks a person, or else logs a warning.
 func ParseAt(ctx context.Context, at string, out *ui.Console) (v moment.Value, err error) {
 	now, err := HostNow()
 	if err == nil {

@@ -21,6 +21,7 @@ type Owner struct {
 	Account *user.User // nil: it is not in /etc/passwd
 }
 
+// OwnerOf returns the account that owns a file.
 func OwnerOf(fi fs.FileInfo) Owner {
 	o := Owner{File: fi, Name: fmt.Sprint(UIDOf(fi))}
 	if u, err := user.LookupId(o.Name); err == nil {
@@ -73,4 +74,5 @@ func (o Owner) Environment() []string {
 	return env
 }
 
+// UIDOf returns the user id of the owner of a file.
 func UIDOf(fi fs.FileInfo) uint32 { return fi.Sys().(*syscall.Stat_t).Uid }

@@ -170,7 +170,7 @@ func IsPresent(path string) bool {
 	return err == nil
 }
 
-// withoutCommand returns the words for cli if commandFirst has found no command: the request for help, the unknown
+// withoutCommand returns the words for cli if CommandFirst has found no command: the request for help, the unknown
 // command or the unknown option, without the options before it.
 func withoutCommand(words []string) ([]string, error) {
 	if len(words) == 0 || !isOption(words[0]) || words[0] == "--" {

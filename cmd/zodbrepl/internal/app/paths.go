@@ -52,7 +52,7 @@ func CleanPath(path string) (string, error) {
 	return filepath.Join(before, path[up:]), err
 }
 
-// CleanFile is cleanPath for a file, which is no directory.
+// CleanFile is CleanPath for a file, which is no directory.
 func CleanFile(path string) (string, error) {
 	if strings.HasSuffix(path, "/") {
 		return "", errors.New("the path of a file must not end with '/'")

@@ -62,7 +62,7 @@ func (c *Common) Open(where string, log *slog.Logger) (backend.Place, error) {
 	return transport.OpenWith(where, o)
 }
 
-// OpenUnsealed is open for a command that reads transactions or blobs.
+// OpenUnsealed is Open for a command that reads transactions or blobs.
 func (c *Common) OpenUnsealed(where string, log *slog.Logger) (backend.Place, error) {
 	place, err := c.Open(where, log)
 	if err != nil {
@@ -78,7 +78,7 @@ func (c *Common) OpenUnsealed(where string, log *slog.Logger) (backend.Place, er
 // ShortPatience is the timeout of a command for which a person waits. Tests change it.
 var ShortPatience = 10 * time.Second
 
-// OpenBriefly is open for such a command. One that asks repeatedly has probes, and others nil.
+// OpenBriefly is Open for such a command. One that asks repeatedly has probes, and others nil.
 func (c *Common) OpenBriefly(ctx context.Context, where site.Address, probes *timeout.Probes,
 	log *slog.Logger) (backend.Place, error) {
 	o, err := c.Connect(log)
@@ -135,6 +135,7 @@ func LocalRepository(a site.Address) (backend.Dir, error) {
 			"to copy that repository here, run ship --all on its host, with a directory of this host as the target")
 }
 
+// CheckTargets returns an error for a target that is not valid or is given twice.
 func CheckTargets(targets []site.Address) error {
 	for i, t := range targets {
 		if err := transport.CheckTarget(t.String()); err != nil {

@@ -22,7 +22,7 @@ type Request struct {
 	// Options are those of the only database. With several, they have the command line and the environment alone.
 	Options Options
 	Jobs    []Job // one for each database
-	// isService: the command runs until it is stopped.
+	// IsService: the command runs until it is stopped.
 	IsService bool
 }
 
@@ -30,7 +30,7 @@ type Request struct {
 type Job struct {
 	Storage string // the name of the database if it is one of several
 	Options Options
-	// Unresolved is an error in the settings, and invalid one in the resolved options. Neither hinders another job.
+	// Unresolved is an error in the settings, and Invalid one in the resolved options. Neither hinders another job.
 	Unresolved, Invalid error
 }
 
@@ -109,7 +109,7 @@ func (r *Request) validate(v *Values) error {
 
 func (r *Request) IsForSeveral() bool { return len(r.Jobs) > 1 }
 
-// Console returns that of the request as a whole.
+// Console returns the console of the request as a whole.
 func (r *Request) Console() *ui.Console {
 	c := &ui.Console{Stdout: r.Stdout, Stderr: r.stderr}
 	if r.Options != nil {
@@ -166,12 +166,13 @@ func Each[O Options](do func(context.Context, O, *ui.Console) error) func(contex
 	return EachWithResult(func(ctx context.Context, o O, out *ui.Console) (any, error) { return nil, do(ctx, o, out) })
 }
 
-// EachWithResult is each for a command whose hooks receive its result.
+// EachWithResult is Each for a command whose hooks receive its result.
 func EachWithResult[O Options](do func(context.Context, O, *ui.Console) (any, error)) func(context.Context,
 	*Request) error {
 	return func(ctx context.Context, r *Request) error { return r.ForEach(ctx, ActionOf(do)) }
 }
 
+// ActionOf returns the Action for a function that takes the options struct of its command.
 func ActionOf[O Options](do func(context.Context, O, *ui.Console) (any, error)) Action {
 	return func(ctx context.Context, o Options, out *ui.Console) (any, error) { return do(ctx, o.(O), out) }
 }

@@ -161,6 +161,7 @@ func (s Setting) firstCommand() (c *Command, option string) {
 	return c, c.OptionOf(s.Name)
 }
 
+// Misplaced adds the position of a setting in the configuration file to the error about its value.
 func Misplaced(path string, s Setting, value config.Setting, err error) error {
 	return fault.New(fault.Usage, "%s:%d:%d: %s", path, value.Line, value.Column, s.Name).Because(err)
 }

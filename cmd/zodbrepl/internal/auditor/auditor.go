@@ -52,7 +52,8 @@ type ending struct {
 	suspicion string
 }
 
-// MayBeDamage includes a divergence: that is how an entry with one changed digit looks.
+// MayBeDamage reports whether an error may come from damaged files.
+// It includes a divergence: that is how an entry with one changed digit looks.
 func MayBeDamage(err error) bool {
 	return fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen) || errors.Is(err, fault.Diverged) ||
 		errors.Is(err, layers.ErrNameTaken)

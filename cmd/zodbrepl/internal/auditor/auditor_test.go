@@ -46,7 +46,8 @@ func TestTheEndOfABackupDecidesWhetherTheRepositoryIsAudited(t *testing.T) {
 func TestEachTargetIsAuditedByItsOwnOutcome(t *testing.T) {
 	var a Runner
 	a.BackedUp(nil)
-	results := []transport.TargetResult{{Target: "down", Error: "x"}, {Target: "good"}, {Target: "damaged", Error: "x"}}
+	results := []transport.TargetResult{{Target: "down", Error: "x"}, {Target: "good"},
+		{Target: "damaged", Error: "x"}}
 	ofTargets := errors.Join(fault.Unreachable, fault.Corrupt)
 	a.Shipped(results, errors.Join(ofTargets))
 

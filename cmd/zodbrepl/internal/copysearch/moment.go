@@ -30,6 +30,7 @@ func WithMoment(ctx context.Context, c *app.Common, at string, out *ui.Console,
 	return WithValue(ctx, c, v, out, do)
 }
 
+// WithValue is WithMoment for a value that is already parsed.
 func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Console,
 	do func(source backend.Place, at restore.Moment) error) error {
 	s, err := newSearch(c, out.Logger())

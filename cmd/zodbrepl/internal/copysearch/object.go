@@ -84,13 +84,15 @@ type unsearched struct{ error }
 
 func (u unsearched) Unwrap() error { return u.error }
 
+// MayBeElsewhere reports whether another copy may have the object after a search has failed with err.
 func MayBeElsewhere(err error) bool {
 	return errors.Is(err, timeline.ErrNotFound) || errors.As(err, new(unsearched)) ||
 		errors.Is(err, restore.ErrMomentMissing)
 }
 
 // WithOwn calls run with the repository of the command, or with none if that cannot be opened.
-func WithOwn(ctx context.Context, c *app.Common, log *slog.Logger, run func(backend.Place, restore.Moment) error) error {
+func WithOwn(ctx context.Context, c *app.Common, log *slog.Logger,
+	run func(backend.Place, restore.Moment) error) error {
 	own, err := c.Open(c.Repository, log)
 	if err != nil {
 		log.Warn("the repository cannot be read: using only Data.fs", "err", err)

@@ -15,7 +15,7 @@ import (
 	"zodbrepl/restore"
 )
 
-// search reads the copies of a repository, and reports those that it cannot read. moment_copies.go chooses among them.
+// search reads the copies of a repository, and reports those that it cannot read. moment.go chooses among them.
 type search struct {
 	*app.Common
 	own    backend.Place
@@ -42,6 +42,7 @@ func searchBeside(c *app.Common, own backend.Place, log *slog.Logger) *search {
 	return s
 }
 
+// OtherCopy is a copy of the repository of a command, with the facts that a search has read from it.
 type OtherCopy struct {
 	where      site.Address
 	unknown    error // it cannot be read; it is not asked again

@@ -34,7 +34,7 @@ func TestGarbageDoesNotTakeACommandOverItsLimit(t *testing.T) {
 }
 
 func TestTheCollectorStartsLateAndIsTightWhenMuchIsInUse(t *testing.T) {
-	// Nothing ends collectLater, and it would slow down all later tests of this process.
+	// Nothing ends CollectLater, and it would slow down all later tests of this process.
 	if os.Getenv("COLLECTOR_TEST") == "" {
 		self, err := os.Executable()
 		require.NoError(t, err)

@@ -21,6 +21,7 @@ func PrintMoment(w io.Writer, a *browse.Answer) {
 		a.Data+a.Repository)
 }
 
+// ChangeText returns the time of a change, and its user if it has one.
 func ChangeText(c browse.Change) string {
 	if c.User == "" {
 		return ui.LocalTime(c.Time)
@@ -51,6 +52,7 @@ func ReportAnswer(c *ui.Console, result any, a *browse.Answer, text func(w io.Wr
 	}), a.Err())
 }
 
+// SizeText returns "?" for a size that is not known.
 func SizeText(size *int64) string {
 	if size == nil {
 		return "?"

@@ -36,6 +36,7 @@ type Inspection struct {
 	Kept          *diff.Diverged // nil for a Data.fs
 }
 
+// Forwards prints the selected transactions, the oldest first.
 func (in *Inspection) Forwards(ctx context.Context) error {
 	if err := in.head(); err != nil {
 		return err
@@ -62,6 +63,7 @@ func (in *Inspection) Forwards(ctx context.Context) error {
 	return in.end(e)
 }
 
+// Backwards prints the selected transactions, the newest first.
 func (in *Inspection) Backwards(ctx context.Context) error {
 	e, err := in.File.LastCommit(ctx)
 	damage := error(nil)
@@ -302,8 +304,11 @@ func textOf(b []byte) (text, hexadecimal string) {
 	return string(b), hex.EncodeToString(b)
 }
 
+// LegacyName is for ui.DocumentOf.
 func (DivergedLine) LegacyName() string { return "inspect diverged" }
 
+// LegacyName is for ui.DocumentOf.
 func (ShownTransaction) LegacyName() string { return "inspect transaction" }
 
+// LegacyName is for ui.DocumentOf.
 func (EndLine) LegacyName() string { return "inspect end" }

@@ -14,7 +14,9 @@ import (
 	"zodbrepl/internal/text/units"
 )
 
-func PrintListing(s ui.TableStyle, w io.Writer, l repository.Listing, table *bytes.Buffer, increments *ui.Spool) error {
+// PrintListing prints the result of list. table has the text of PrintChain, increments the text of PrintIncrements.
+func PrintListing(s ui.TableStyle, w io.Writer, l repository.Listing, table *bytes.Buffer,
+	increments *ui.Spool) error {
 	if l.Lineage != "" {
 		plain.Fprintf(w, "lineage %s\n", l.Lineage)
 	}
@@ -54,6 +56,7 @@ func printNames(s ui.TableStyle, w io.Writer, names []repository.ListedName) {
 	t.Flush()
 }
 
+// PrintChain writes the row of a chain for a tabwriter.
 func PrintChain(s ui.TableStyle, table io.Writer, c repository.ListedChain) {
 	first, last := c.Increments[0], c.Increments[len(c.Increments)-1]
 	entries, tid, at := "-", "-", "made by repozo"
@@ -85,6 +88,7 @@ func baseText(c repository.ListedChain) string {
 	return ""
 }
 
+// PrintIncrements prints the table of the increments of a chain.
 func PrintIncrements(s ui.TableStyle, w io.Writer, c repository.ListedChain) error {
 	plain.Fprintf(w, "chain %s%s\n", c.Chain, baseText(c))
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
@@ -92,14 +96,15 @@ func PrintIncrements(s ui.TableStyle, w io.Writer, c repository.ListedChain) err
 	if s.IsTerminal {
 		counted = "COMMITS"
 	}
-	s.Row(t, "  FILE", ui.Detail{Cell: "ENTRY"}, ui.Detail{Cell: "END"}, ui.Detail{Cell: "RAW"}, "STORED", counted, "LAST TID", "LAST TIME")
+	s.Row(t, "  FILE", ui.Detail{Cell: "ENTRY"}, ui.Detail{Cell: "END"}, ui.Detail{Cell: "RAW"}, "STORED", counted,
+		"LAST TID", "LAST TIME")
 	for _, i := range c.Increments {
 		var entry, count, tid, at any = "-", "-", "-", "made by repozo"
 		if i.Entry != (history.Ref{}) {
 			entry, count, tid, at = i.Entry.Name, i.Transactions, i.LastTID, s.Time(i.LastTID.Time())
 		}
-		s.Row(t, "  "+i.File, ui.Detail{Cell: entry}, ui.Detail{Cell: i.End}, ui.Detail{Cell: units.Bytes(i.End - i.Start)},
-			units.Bytes(i.StoredSize), count, tid, at)
+		s.Row(t, "  "+i.File, ui.Detail{Cell: entry}, ui.Detail{Cell: i.End},
+			ui.Detail{Cell: units.Bytes(i.End - i.Start)}, units.Bytes(i.StoredSize), count, tid, at)
 	}
 	return t.Flush()
 }

@@ -11,7 +11,8 @@ import (
 	"zodbrepl/restore/standby"
 )
 
-// IsUnusualPromotion reports whether a new promotion has missed increments or its repository, or replaces another promotion.
+// IsUnusualPromotion reports whether a new promotion has missed increments or its repository, or replaces another
+// promotion.
 func IsUnusualPromotion(r standby.PromoteResult) bool {
 	return !r.DryRun && !r.Already && !r.Handover &&
 		(r.Unapplied > 0 || r.Undelivered != "" || r.Newest == nil && r.Replaced != "")
@@ -53,6 +54,7 @@ func PrintUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, r
 	}
 }
 
+// PrintBlobCheck prints whether a promoted node has the blobs that its transactions refer to.
 func PrintBlobCheck(w io.Writer, r standby.PromoteResult) {
 	c := r.BlobCheck
 	switch {

@@ -14,8 +14,8 @@ import (
 )
 
 // levelColours are those of the levels of check.
-var levelColours = map[monitor.Level]ui.Colour{monitor.OK: ui.Green, monitor.Warning: ui.Yellow, monitor.Critical: ui.Red,
-	monitor.Unknown: ui.Purple}
+var levelColours = map[monitor.Level]ui.Colour{monitor.OK: ui.Green, monitor.Warning: ui.Yellow,
+	monitor.Critical: ui.Red, monitor.Unknown: ui.Purple}
 
 // FindingRows are what check finds, the gravest first, each with its remedy.
 func FindingRows(all []Checked) (rows []ui.Row) {
@@ -227,8 +227,8 @@ func NodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []ui.Row)
 	for _, o := range s.Others {
 		text := fmt.Sprintf("host %s, epoch %d", o.Host, o.Epoch)
 		if o.CommonTID != 0 {
-			text += fmt.Sprintf("; common up to transaction %s (%s), position %d", o.CommonTID, ui.LocalTIDTime(o.CommonTID),
-				o.CommonPosition)
+			text += fmt.Sprintf("; common up to transaction %s (%s), position %d", o.CommonTID,
+				ui.LocalTIDTime(o.CommonTID), o.CommonPosition)
 		}
 		if o.OnlyHere != nil {
 			text += fmt.Sprintf("; %s only here", fault.Count(*o.OnlyHere, "transaction"))

@@ -22,6 +22,7 @@ import (
 
 const defaultRepository = "/var/backups/zodb"
 
+// Command returns the definition of init.
 func Command() *app.Command {
 	return &app.Command{
 		Name:      "init",
@@ -53,7 +54,8 @@ type options struct {
 
 func (o *options) Flags() []cli.Flag {
 	return []cli.Flag{
-		app.TextFlag(&o.Repository, "repository r", defaultRepository, "the `DIR` of the repository, which is created"),
+		app.TextFlag(&o.Repository, "repository r", defaultRepository,
+			"the `DIR` of the repository, which is created"),
 		app.ListFlag(&o.targets, "target", "copy the backups to `TARGET`: an existing directory, or "+
 			transport.RemoteForms()),
 		app.TextFlag(&o.output, "output o", "", "write the configuration to `FILE`; by default $ZODBREPL_CONFIG, or "+

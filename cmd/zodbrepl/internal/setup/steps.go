@@ -52,7 +52,8 @@ func (s *setup) unitObstacle() string {
 		if db.owner.Name != "zope" {
 			return "they run as zope (set User=" + db.owner.Name + ")"
 		}
-		if site.IsKey(db.Key) && (app.IsInside(app.Resolved(db.Key), "/tmp") || app.IsInside(app.Resolved(db.Key), "/var/tmp")) {
+		if site.IsKey(db.Key) &&
+			(app.IsInside(app.Resolved(db.Key), "/tmp") || app.IsInside(app.Resolved(db.Key), "/var/tmp")) {
 			return "their sandbox hides " + db.Key + " (see PrivateTmp)"
 		}
 		for _, path := range append([]string{db.Data, db.Blobs, db.Repository}, db.localTargets()...) {

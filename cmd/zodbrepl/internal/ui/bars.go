@@ -43,6 +43,7 @@ type Bar struct {
 	rate   rate
 }
 
+// Begin adds a bar.
 func (b *Bars) Begin(name string) *Bar {
 	r := &Bar{}
 	r.before.Store("")
@@ -126,7 +127,7 @@ func (c *Console) Progress(what string) (tell backend.Progress, done func()) {
 	return func(n, total int64) { r.Set(n, total, nil) }, func() { b.End(r) }
 }
 
-// SiteProgress is progress for a Data.fs and its blobs. Their bar is there when the first of them is.
+// SiteProgress is Progress for a Data.fs and its blobs. Their bar is there when the first of them is.
 func (c *Console) SiteProgress(what string) (data backend.Progress, blobs func(done, total, bytes int64),
 	done func()) {
 	b := c.NewBars()

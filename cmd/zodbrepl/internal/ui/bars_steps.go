@@ -24,6 +24,7 @@ func (p *StepProgress) Request() browse.Request {
 		Count: func(n, total int64) { p.show(true, n, total) }}
 }
 
+// Set shows the progress of a step in bytes.
 func (p *StepProgress) Set(n, total int64) { p.show(false, n, total) }
 
 func (p *StepProgress) show(counts bool, n, total int64) {
@@ -42,6 +43,7 @@ func (p *StepProgress) show(counts bool, n, total int64) {
 	}
 }
 
+// End removes the bar, if one is shown.
 func (p *StepProgress) End() {
 	if p.bar != nil {
 		p.bars.End(p.bar)
@@ -49,6 +51,7 @@ func (p *StepProgress) End() {
 	}
 }
 
+// Tell ends the bar, and prints or logs a line.
 func (p *StepProgress) Tell(line string) {
 	switch p.End(); {
 	case p.Out.LogFormat != "json":

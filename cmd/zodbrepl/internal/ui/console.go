@@ -62,7 +62,7 @@ func (c *Console) ResultWriter() io.Writer {
 	return &plain.Writer{W: c.Stdout}
 }
 
-// Quietly is report for commands that cron runs: see isShown.
+// Quietly is Report for commands that cron runs: see IsShown.
 func (c *Console) Quietly(result any, text func(w io.Writer)) error {
 	if !c.IsShown() {
 		return nil

@@ -61,7 +61,7 @@ func SpoolList[T any](s *Spool, p Piece, increments []T, document func([]T) any)
 	})
 }
 
-// PrintSpooled is printDocument for a result whose chains have no increments, because spoolList has them.
+// PrintSpooled is PrintDocument for a result whose chains have no increments, because SpoolList has them.
 func PrintSpooled(w io.Writer, result any, s *Spool) error {
 	var frame bytes.Buffer
 	if err := PrintDocument(&frame, result); err != nil {

@@ -14,7 +14,7 @@ import (
 // Logger writes to standard error: warnings and errors, and each step with --verbose.
 func (c *Console) Logger() *slog.Logger { return c.LogTo(c.Stderr, slog.LevelWarn) }
 
-// ServiceLogger is logger for a command that runs until it is stopped, which logs each step by default.
+// ServiceLogger is Logger for a command that runs until it is stopped, which logs each step by default.
 func (c *Console) ServiceLogger() *slog.Logger { return c.LogTo(c.Stderr, slog.LevelInfo) }
 
 // LogTo returns a logger as the options of the command want it. usual is its level without them.
@@ -47,6 +47,7 @@ func WarnOfForeignFiles(log *slog.Logger) (stop func()) {
 	})
 }
 
+// NewHandler returns a handler for the format "json", or else for text. The journal gets priorities, too.
 func NewHandler(w io.Writer, format string, level slog.Level) slog.Handler {
 	return journald.Handler(w, func(w io.Writer) slog.Handler {
 		if format == "json" {

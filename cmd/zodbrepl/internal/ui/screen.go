@@ -38,6 +38,7 @@ type Screen struct {
 	isOccupied      bool     // the terminal does not break lines
 }
 
+// ScreenOf returns the screen of a writer, with the abilities that TERM and NO_COLOR allow.
 func ScreenOf(out io.Writer) Screen {
 	t := Screen{out: out}
 	if IsTerminal(out) {
@@ -79,7 +80,7 @@ func (t Screen) Text(rows []Row) string {
 // narrow is the width of a text below which the terminal breaks the lines itself.
 const narrow = 20
 
-// Occupy takes the whole terminal for replace, and returns what gives it back as it was.
+// Occupy takes the whole terminal for Replace, and returns what gives it back as it was.
 func (t Screen) Occupy() (leave func()) {
 	if !t.places {
 		return func() {}

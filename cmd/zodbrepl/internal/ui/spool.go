@@ -21,7 +21,7 @@ type Spool struct {
 	size   int64 // of all that were put
 	file   *os.File
 	zip    *flate.Writer
-	err    error // the first one; writeTo returns it
+	err    error // the first one; WritePiece returns it
 }
 
 // Piece is a text about a chain.

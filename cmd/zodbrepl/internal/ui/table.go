@@ -59,11 +59,12 @@ type Table struct {
 	TableStyle
 	W    io.Writer
 	rows [][]string
-	// IsRight has the columns that are aligned to the right, and keepsLast the last one whole.
+	// IsRight has the columns that are aligned to the right, and KeepsLast the last one whole.
 	IsRight   []int
 	KeepsLast bool
 }
 
+// NewTable returns an empty table for the standard output.
 func (c *Console) NewTable() *Table {
 	return &Table{TableStyle: TableStyle{IsTerminal(c.Stdout)}, W: c.ResultWriter()}
 }
