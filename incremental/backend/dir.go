@@ -99,7 +99,7 @@ func (d Dir) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if path.Ext(name) == ".dat" && path.Base(name) == name { // it grows, and its writer cannot pin it: see share.Pin
+	if path.Ext(name) == ".dat" && path.Base(name) == name { // it grows, and its writer cannot pin it: see netfs.Pin
 		if f := netfs.OpenUndelegated(string(d), name); f != nil {
 			return f, nil
 		}

@@ -36,7 +36,9 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 			Remedy("%s", lostListStep(src.String())))
 	}
 	return func(yield func(blob.Blob, error) bool) {
-		streams.ChooseIntact(ctx, src, list.File, func(one streams.IntactSource) error { return CheckBlobs(ctx, one, inc) })
+		streams.ChooseIntact(ctx, src, list.File, func(one streams.IntactSource) error {
+			return CheckBlobs(ctx, one, inc)
+		})
 		stored, err := openList(ctx, src, inc.Entry.Entry)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fault.New(fault.Gap, "the blob list %s is missing", fault.Path(src, list.File)).

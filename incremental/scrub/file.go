@@ -97,7 +97,9 @@ func File(ctx context.Context, o FileOptions) (res Result, err error) {
 	if res.file, err = durable.Open(o.Path, os.O_RDONLY, 0); err != nil {
 		return res, err
 	}
-	o.Data, o.Name, o.End = crashpoint.Wrap[filestorage.Reader](ctx, lowimpact.Open(res.file)), o.Path, o.Applied.Position
+	o.Data = crashpoint.Wrap[filestorage.Reader](ctx, lowimpact.Open(res.file))
+	o.Name = o.Path
+	o.End = o.Applied.Position
 	if o.MaxTime > 0 {
 		now, _ := clock.Now() // without it, a round in turns clears no finding
 		o.turn = readTurn(o.Path, now.UTC().Truncate(time.Second), o.MaxTime)

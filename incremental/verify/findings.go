@@ -49,7 +49,9 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 		depth = finding.Broad
 	}
 	if noted := v.found.noted; v.Local != "" {
-		added := slices.DeleteFunc(v.found.changes, func(c auditstate.Change) bool { return slices.Contains(noted, c) })
+		added := slices.DeleteFunc(v.found.changes, func(c auditstate.Change) bool {
+			return slices.Contains(noted, c)
+		})
 		if err := slices.Concat(noted, added).Replace(ctx, v.Local, noted); err != nil {
 			v.Log.Warn("cannot record which entries have changed, so other hosts do not see that", "err", err)
 		}

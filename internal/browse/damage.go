@@ -65,7 +65,7 @@ func Places(ctx context.Context, r Request, d Damage) (places []Place, err error
 }
 
 func (d Damage) placesIn(ctx context.Context, r Request, v graph.View) (places []Place, _ error) {
-	v.MaxExpanded = MaxExpanded
+	v.MaxExpanded = maxExpanded
 	m, err := v.Map(ctx, graph.MapOptions{Progress: r.Count})
 	hasNoItem := func(oid filestorage.OID) bool { return m.ItemOf(m.Slot(oid)) == 0 }
 	if err == nil && slices.ContainsFunc(d.OIDs, hasNoItem) {

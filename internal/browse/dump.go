@@ -86,7 +86,7 @@ func checkOutput(r Request, output string, isInto bool) error {
 	if isInto {
 		return nil
 	}
-	return CheckOutput(output)
+	return checkNewPath(output)
 }
 
 type dump struct {
@@ -99,7 +99,7 @@ type dump struct {
 	file     *timeline.File
 	view     graph.View
 	isZope   bool
-	out      *Output
+	out      *stagedOutput
 	seen     filestorage.Index
 	pending  []task // of blobs, which are looked up together
 }
@@ -140,7 +140,7 @@ func (d *dump) run(ctx context.Context, item Item, isInto bool) (err error) {
 	} else if isInto {
 		d.Output = filepath.Join(d.Output, SafeName(t.name, t.extension))
 	}
-	if d.out, err = BeginOutput(d.Output); err != nil {
+	if d.out, err = beginOutput(d.Output); err != nil {
 		return err
 	}
 	defer d.out.Close()

@@ -84,7 +84,7 @@ func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found
 // all other files. An error after the object was found is a problem of the answer.
 func (s *search) each(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
 	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
-		f.MaxExpanded, s.doubt = MaxExpanded, cmp.Or(s.doubt, f.Doubt)
+		f.MaxExpanded, s.doubt = maxExpanded, cmp.Or(s.doubt, f.Doubt)
 		var found *graph.Found
 		if !s.isFound {
 			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || !s.goesOn) {

@@ -93,8 +93,8 @@ func TestReferrersHaveTheirPlaces(t *testing.T) {
 }
 
 func TestWhatCannotBeReadGivesAPartialAnswerThatSaysSo(t *testing.T) {
-	defer func(was int64) { MaxExpanded = was }(MaxExpanded)
-	MaxExpanded = 17 << 20
+	defer func(was int64) { maxExpanded = was }(maxExpanded)
+	maxExpanded = 17 << 20
 	for reason, bad := range map[string]struct {
 		fixtures.Record
 		code int

@@ -1,5 +1,3 @@
-// Package fault gives every refusal and failure of zodbrepl the same shape: the failure, a sentence about the data
-// that is unchanged, the next step, and the kind that decides the exit code.
 package fault
 
 import (

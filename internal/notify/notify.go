@@ -1,6 +1,6 @@
 // Package notify reports the problems of a command to people who are not at a terminal: by a webhook, by a command of
 // the operator, by pings to a dead man's switch, and by the output that cron mails. A problem is reported once, by its
-// identity (package problem), and its end is reported once. A notification that fails is logged and never changes the
+// identity (fault.Identity), and its end is reported once. A notification that fails is logged and never changes the
 // result of the command. Without a usable record, problems are reported again rather than not at all.
 //
 // A command makes one Notifier for each database:

@@ -1,6 +1,9 @@
 // Package streams has the readers and writers that stand between a file and a repository: they compare, count, hash,
 // limit and share out a stream of bytes that is copied anyway.
 //
+// It also guards against faulty reads. [StableFile] makes the verification of a file hold for its other reads,
+// [ReadTwice] is for bytes that have no checksum yet, and [ChooseIntact] selects an intact copy among several.
+//
 // What it promises:
 //
 //   - Memory is bounded: no function holds more of a stream than a few buffers of a fixed size.

@@ -28,7 +28,8 @@ func TestEvidenceOfAFailureOrOfRepeatedDamageIsAWarning(t *testing.T) {
 	check := func() monitor.Verdict { _, v := checkMaster(t, p, 0); return v }
 	for _, where := range []string{p.Repo.String(), p.Shipped.String()} {
 		of := auditstate.Of{Repository: p.Repo, Copy: where}
-		for depth, command := range map[auditstate.Depth]string{auditstate.Present: "ship", auditstate.Intact: "verify"} {
+		commands := map[auditstate.Depth]string{auditstate.Present: "ship", auditstate.Intact: "verify"}
+		for depth, command := range commands {
 			require.NoError(t, of.Write(ctx, depth, auditstate.Record{Failure: "I/O error"}))
 			requireWarning(t, check(), "^"+where+": .* has failed: I/O error run zodbrepl "+command)
 			require.NoError(t, of.Write(ctx, depth, auditstate.Record{}))
@@ -80,7 +81,8 @@ func TestEvidenceIsShownAndJudgedByItsAge(t *testing.T) {
 		"verified long ago": {good, record{Since: old, Tried: old}, "; verified", "verified since", false},
 		"writer.key": {good, record{Since: recent, IsPartial: true},
 			"ago; read 2 days ago except deltas", "", true},
-		"an audit is running": {record{Round: auditstate.Round{Began: now}}, good, "no audit has passed yet", "", true},
+		"an audit is running": {record{Round: auditstate.Round{Began: now}}, good,
+			"no audit has passed yet", "", true},
 		"an audit never ends": {record{Since: old, Tried: now, Round: auditstate.Round{Began: old}}, good,
 			"found complete", "complete since", false},
 		"a finding was accepted": {record{Since: old, Tried: now, Reported: "x"}, good, "found complete", "", true},

@@ -12,7 +12,9 @@ from dataclasses import dataclass
 
 from measure import Failed
 
-INSTALL = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "internal", "testing", "s3test", "install.sh")
+INSTALL = os.path.join(
+    os.path.dirname(os.path.abspath(__file__)), "..", "..", "internal", "testing", "s3test", "install.sh"
+)
 BUCKET, PREFIX = "bench", "site"
 NEAR, FAR = 0, 30  # milliseconds that are added to each round trip
 

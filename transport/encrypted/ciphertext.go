@@ -22,7 +22,8 @@ const (
 // and is the same in every run. So the inner place resumes it as it does a plain file, and no secret is stored.
 //
 // A key and a nonce never meet two plain texts. Between runs, the keys are a hash of every byte that was read,
-// and not of a sum that a caller states. Within a run, steady fails a read that differs from the hashed one.
+// and not of a sum that a caller states. Within a run, streams.StableFile fails a read that differs from the hashed
+// one.
 type ciphertext struct {
 	plain   *streams.StableFile
 	head    []byte // the header and the nonce

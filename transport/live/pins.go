@@ -13,7 +13,7 @@ import (
 	"zodbrepl/internal/sys/timeout"
 )
 
-// pins are the journals that stay open in a shared directory, by their entries: see share.Pin. Removing a journal
+// pins are the journals that stay open in a shared directory, by their entries: see netfs.Pin. Removing a journal
 // waits for its readers as writing does, so each stays open until then.
 type pins map[history.Name]*os.File
 

@@ -2,7 +2,7 @@
 // lost. It is the same for the master's repository and for every kind of target.
 //
 // Site.Turn compares names, sizes, storage classes and a sample of locks. Site.Read compares hashes. Both work in
-// rounds that several runs share, and keep their progress in package evidence. Live does the first for the blob
+// rounds that several runs share, and keep their progress in package auditstate. Live does the first for the blob
 // directory of a master or a standby.
 //
 // Promises:

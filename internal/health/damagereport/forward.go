@@ -23,7 +23,7 @@ func IsForwarded(f finding.Finding) bool {
 func Summary(found []finding.Finding) (kind finding.Kind) {
 	for _, f := range found {
 		switch f.Kind {
-		case finding.DamagedRepository, DamagedTarget, DamagedElsewhere, finding.AbandonedTransactions:
+		case finding.DamagedRepository, damagedTarget, DamagedElsewhere, finding.AbandonedTransactions:
 		case finding.DanglingReferences:
 			kind = f.Kind
 		default:

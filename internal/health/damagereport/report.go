@@ -111,7 +111,7 @@ func hasLeft(ctx context.Context, src backend.Source, node string) bool {
 
 func (r report) finding(file string) finding.Finding {
 	problem := "has a record of damage, or one that cannot be read: see zodbrepl status there"
-	if r.Kind == DamagedTarget || r.Kind == DamagedElsewhere {
+	if r.Kind == damagedTarget || r.Kind == DamagedElsewhere {
 		problem = "was damaged, incomplete or unreadable at the last look: on the master, see zodbrepl status, and " +
 			"then run verify and ship"
 	}

@@ -50,7 +50,7 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 	found = withoutEchoes(found, epoch)
 	r := summarize(subjectOf(target), found)
 	if r.Epoch = epoch; r.Kind != finding.DamagedObjects && (unread != nil || slices.ContainsFunc(found, IsOfCopy)) {
-		r.Kind = DamagedTarget
+		r.Kind = damagedTarget
 	}
 	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
 	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
@@ -64,7 +64,7 @@ func ReportEmptied(ctx context.Context, repo backend.Dir, target backend.Source,
 		r.Subject = "the repository " + repo.String()
 	}
 	if lacks {
-		r.Kind, r.Epoch = DamagedTarget, hints.Own(ctx, repo).Log.Head.Epoch
+		r.Kind, r.Epoch = damagedTarget, hints.Own(ctx, repo).Log.Head.Epoch
 	}
 	return r.store(ctx, repo, path.Join(findingsDir, id+reportExt))
 }
@@ -78,7 +78,7 @@ func Ask(ctx context.Context, target backend.Source) []finding.Finding {
 	found = withoutEchoes(found, 0)
 	for i, f := range found {
 		if IsOfCopy(f) {
-			found[i].Kind = DamagedTarget
+			found[i].Kind = damagedTarget
 		}
 	}
 	return found

@@ -319,7 +319,7 @@ func (c *Catalog) SpanOf(ctx context.Context, inc repository.Increment) (Span, e
 	if s, ok := c.spans[inc.Stamp]; ok {
 		return s, nil
 	}
-	s, err := Fold(ctx, c.Repo, inc, PastDamage(SpanUpTo(0)))
+	s, err := Fold(ctx, c.Repo, inc, PastDamage(spanUpTo(0)))
 	if err == nil {
 		c.spans[inc.Stamp] = s
 	}

@@ -11,4 +11,7 @@
 //   - Its memory and its reads follow the chains that are needed. Old chains are abridged until Whole is asked.
 //   - The hash of an increment is known only after its last byte, so a scan sees bytes that may prove to be damaged.
 //     No result of such bytes leaves Fold. Only its results are evidence that a backup has something.
+//
+// [StaleIncrement] and [StaleJournal] find the files with transactions that a master committed after the boundary at
+// which its successor was promoted. Such files are no part of the history, and may be the last copy of those commits.
 package catalog

@@ -161,7 +161,7 @@ func (p *Plan) lastTransaction(ctx context.Context) (filestorage.TID, error) {
 		case s.Last <= p.At.TID:
 			return s.Last, nil
 		default:
-			upTo, err := Fold(ctx, p.Repo, inc, PastDamage(SpanUpTo(p.At.TID)))
+			upTo, err := Fold(ctx, p.Repo, inc, PastDamage(spanUpTo(p.At.TID)))
 			return upTo.Last, err
 		}
 	}

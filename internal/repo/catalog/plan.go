@@ -159,13 +159,13 @@ func (p *Plan) reaches(ctx context.Context, c repository.Chain, missing []reposi
 				"transactions: --at %s", restore, withTime(whole.Last))
 		}
 		return e.Remedy("%s\notherwise recover the last backup before the gap, without the later transactions: %s",
-			restore, p.RepozoUntil(c.Last().Stamp))
+			restore, p.repozoUntil(c.Last().Stamp))
 	}
 	return nil
 }
 
-// RepozoUntil returns the command that makes the recovery from the whole increments up to a stamp.
-func (p *Plan) RepozoUntil(stamp repository.Stamp) fault.Command {
+// repozoUntil returns the command that makes the recovery from the whole increments up to a stamp.
+func (p *Plan) repozoUntil(stamp repository.Stamp) fault.Command {
 	command := fault.Run("repozo", "-R", "-D", stamp, "-r", p.Source(), "-o")
 	if p.Output == nil {
 		return command.With("FILE")
@@ -282,7 +282,7 @@ func (p *Plan) WarnOfLeftOut(check *filestorage.Checker, end int64) {
 	const why = "transactions from before the recovery point are left out: a clock went back, so they follow " +
 		"later transactions in Data.fs; to include them, give a later tid with --at"
 	log, next := p.options.Log, fault.Stepf("if a tid is damaged instead, select whole backups by their time: %s",
-		p.RepozoUntil(repository.StampAt(p.At.TID.Time()))).String()
+		p.repozoUntil(repository.StampAt(p.At.TID.Time()))).String()
 	if n, reach := check.LeftOut(); n > 0 {
 		log.Warn(why, "transactions", n, "tid", reach, "next", next)
 	}

@@ -121,7 +121,7 @@ func (p *Plan) findExact(ctx context.Context) error {
 			p.Unproven = true
 			return nil
 		}
-		upTo, err := Fold(ctx, p.Repo, inc, PastDamage(SpanUpTo(p.At.TID)))
+		upTo, err := Fold(ctx, p.Repo, inc, PastDamage(spanUpTo(p.At.TID)))
 		if err != nil {
 			p.Unproven = true
 			return ctx.Err() // the recovery reports the damage, if it needs those bytes

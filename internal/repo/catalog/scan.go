@@ -91,8 +91,8 @@ func (s Span) then(t Span) Span {
 	return Span{cmp.Or(s.First, t.First), max(s.Last, t.Last), max(s.Packed, t.Packed)}
 }
 
-// SpanUpTo is the visitor of the transactions before the first one with a tid after limit; 0 is no limit.
-func SpanUpTo(limit filestorage.TID) Visitor[Span] {
+// spanUpTo is the visitor of the transactions before the first one with a tid after limit; 0 is no limit.
+func spanUpTo(limit filestorage.TID) Visitor[Span] {
 	return func(scan *filestorage.Checker) func() Span {
 		scan.StopAfter = limit
 		return func() Span { return Span{scan.Extent().First, scan.Extent().Last, scan.LastPacked()} }

@@ -188,7 +188,7 @@ func (t *Timeline) Examine(ctx context.Context, p *Part, w io.Writer) error {
 	both := func(ctx context.Context, inc repository.Increment, scan io.Writer) error {
 		return t.catalog.Repo.Copy(ctx, inc, io.MultiWriter(scan, w))
 	}
-	s, err := Fold(ctx, ReaderFunc(both), p.Increment, SpanUpTo(0))
+	s, err := Fold(ctx, ReaderFunc(both), p.Increment, spanUpTo(0))
 	switch {
 	case err == nil:
 		p.Span, p.isKnown = s, true

@@ -39,7 +39,7 @@ func NewUnion(own backend.Place, others []backend.Source, log *slog.Logger) *Uni
 // namedFiles is how many files of other copies are logged one by one.
 const namedFiles = 100
 
-// Choose implements intact.Chooser.
+// Choose makes Open read a file from the first copy that passes a check: see [streams.ChooseIntact].
 func (u *Union) Choose(ctx context.Context, name string, check func(streams.IntactSource) error) bool {
 	u.mu.Lock()
 	before, others := u.chosen[name], u.others

@@ -3,6 +3,8 @@
 //
 // A temporary file has a fixed name, the name with [TempSuffix]. So the next run finds the file that a crash left, and
 // overwrites or removes it.
+//
+// [RequireSpace] checks the free space of a file system before a long write begins.
 package durable
 
 import (

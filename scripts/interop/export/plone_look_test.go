@@ -93,7 +93,8 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	assert.Contains(t, string(steps), "set __bases__ of")
 	site.post("/Plone/manage_importObject", "file=sub.zexp&set_owner:int=0")
 	assert.Contains(t, site.get("/Plone/subsite/inner"), "Inner")
-	assert.Contains(t, fmt.Sprint(ask[browse.Object](t, "show", "/Plone/_components", "--referrers", config).Referrers),
+	assert.Contains(t,
+		fmt.Sprint(ask[browse.Object](t, "show", "/Plone/_components", "--referrers", config).Referrers),
 		"a part of /Plone/subsite")
 
 	// So does the overwritten page, with the links to it.

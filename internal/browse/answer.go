@@ -1,11 +1,3 @@
-// Package browse answers questions about the content of a database at any moment: what a folder has or had, what an
-// object is and was, its files, and what takes the space.
-//
-//	listing, err := look.List(ctx, look.Request{Source: source, Path: "/Plone/news"}, print)
-//	err = cmp.Or(err, listing.Err())
-//
-// An error means that there is no answer. An answer that has left something out has problems, and its Err is not nil.
-// Only Dump writes, and only new files. Memory grows by at most 40 bytes for each object.
 package browse
 
 import (
@@ -23,8 +15,8 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// MaxExpanded is the size to which a compressed record may expand, in bytes. It is a variable for tests.
-var MaxExpanded int64 = 1 << 30
+// maxExpanded is the size to which a compressed record may expand, in bytes. It is a variable for tests.
+var maxExpanded int64 = 1 << 30
 
 // Request names an object and its moment. Without IsExact, that is the newest one that has the object.
 type Request struct {

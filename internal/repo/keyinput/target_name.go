@@ -1,6 +1,3 @@
-// This file recognises the option key where a typing error has made it part of the name of a target, as in
-// s3://bucket/site;key=writer.key. Such a target gets plain text.
-
 package keyinput
 
 import (
@@ -15,7 +12,7 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// StrayReason describes the mistake.
+// StrayReason describes the mistake that IsStrayIn detects.
 const StrayReason = "key= is part of the target's name, so it selects no key"
 
 // IsStrayIn reports whether a path, or a URL before its options, contains key=.
@@ -27,8 +24,8 @@ func IsStrayIn(where string) bool {
 	return strings.Contains(strings.ToLower(where), "key=")
 }
 
-// RefuseStray returns an error for such a target, unless it is a directory that exists or a prefix that has a log. It
-// does not touch any other target.
+// RefuseStray returns an error for a target with key= in its name, unless it is a directory that exists or a prefix
+// that has a log. It does not touch any other target.
 func RefuseStray(ctx context.Context, target backend.Place, where string) error {
 	if !IsStrayIn(where) {
 		return nil
@@ -39,7 +36,8 @@ func RefuseStray(ctx context.Context, target backend.Place, where string) error 
 		return fault.New(nil, StrayReason).Because(log.Err).Keeping("nothing was sent").
 			Remedy(remedy + "\nif the name is right, check that the target is mounted")
 	case log.Err == nil && len(log.Epochs) == 0 && backend.AbilitiesOf(target).Has(backend.StoresObjects):
-		return fault.New(fault.Usage, "cannot begin %s: %s", target, StrayReason).Keeping("nothing was sent").Remedy(remedy)
+		return fault.New(fault.Usage, "cannot begin %s: %s", target, StrayReason).Keeping("nothing was sent").
+			Remedy(remedy)
 	default:
 		return log.Err
 	}

@@ -1,5 +1,3 @@
-// This file lowers the CPU and I/O priority of this process, so that a server on the same host is not slowed down.
-
 package lowimpact
 
 import (
@@ -18,7 +16,7 @@ import (
 // Priority is a priority of this process.
 type Priority string
 
-// The levels, from the highest.
+// The priorities, from the highest.
 const (
 	None Priority = "none" // unchanged
 	Low  Priority = "low"  // nice 10, the lowest best-effort I/O priority
@@ -36,7 +34,7 @@ const (
 	idleClass    = 3 << classShift
 )
 
-// ParsePriority returns the level of that name, or an error that lists the names.
+// ParsePriority returns the priority of that name, or an error that lists the names.
 func ParsePriority(s string) (Priority, error) {
 	switch l := Priority(s); l {
 	case None, Low, Idle:
@@ -45,7 +43,8 @@ func ParsePriority(s string) (Priority, error) {
 	return "", fmt.Errorf("%q: expected %s, %s or %s", s, None, Low, Idle)
 }
 
-// SetPriority lowers the priorities of every thread of this process. Later threads inherit them. Apply raises no priority.
+// SetPriority lowers the priorities of every thread of this process. Later threads inherit them. It raises no
+// priority.
 func SetPriority(l Priority) error {
 	if l == None {
 		return nil
@@ -53,7 +52,7 @@ func SetPriority(l Priority) error {
 	return everyThread(listThreads, countThreads, func(id int) error { return lower(id, l) })
 }
 
-// maxWaits limits the milliseconds that Apply waits for a thread that is being started.
+// maxWaits limits the milliseconds that SetPriority waits for a thread that is being started.
 const maxWaits = 5000
 
 // everyThread calls do for each thread until no new one can lack its effect. A thread takes its priorities from its

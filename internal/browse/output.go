@@ -1,13 +1,3 @@
-// This file writes a file or a directory whose names come from a database.
-//
-//	out, err := newfiles.Begin("news")
-//	defer out.Close()
-//	f, name, err := out.Create(".", untrusted, ".html")
-//	err = out.Publish(ctx, name)
-//
-// No name leads outside, and nothing is replaced. All is written into a directory zodbrepl-unfinished-* beside the
-// output, and renamed into place when it is durable. A crash leaves that directory, and the whole output or none.
-
 package browse
 
 import (
@@ -31,16 +21,24 @@ import (
 	"zodbrepl/internal/sys/durable"
 )
 
-// Output is being written. Only its owner may read it.
-type Output struct {
+// stagedOutput is a new file or directory whose names come from a database. Only its owner may read it.
+//
+//	out, err := beginOutput("news")
+//	defer out.Close()
+//	f, name, err := out.Create(".", untrusted, ".html")
+//	err = out.Publish(ctx, name)
+//
+// No name leads outside, and nothing is replaced. All is written into a directory zodbrepl-unfinished-* beside the
+// output, and renamed into place when it is durable. A crash leaves that directory, and the whole output or none.
+type stagedOutput struct {
 	path         string
 	parent, temp *os.File
 	root         *os.Root
 	dirs         []string
 }
 
-// CheckOutput returns an error if the path is taken, or if its directory cannot be written.
-func CheckOutput(path string) error {
+// checkNewPath returns an error if the path is taken, or if its directory cannot be written.
+func checkNewPath(path string) error {
 	if _, err := os.Lstat(path); err == nil {
 		return taken(path)
 	}
@@ -56,12 +54,12 @@ func taken(path string) error {
 		Remedy("give a new name with -o")
 }
 
-// BeginOutput begins the output that will have a path.
-func BeginOutput(path string) (_ *Output, err error) {
-	if err := CheckOutput(path); err != nil {
+// beginOutput begins the output that will have a path.
+func beginOutput(path string) (_ *stagedOutput, err error) {
+	if err := checkNewPath(path); err != nil {
 		return nil, err
 	}
-	o := &Output{path: path}
+	o := &stagedOutput{path: path}
 	if o.parent, err = durable.OpenDir(filepath.Dir(path)); err != nil {
 		return nil, o.Failed(err)
 	}
@@ -84,7 +82,7 @@ func BeginOutput(path string) (_ *Output, err error) {
 }
 
 // Failed returns the error about a failed write, nil for nil.
-func (o *Output) Failed(err error) error {
+func (o *stagedOutput) Failed(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -92,7 +90,7 @@ func (o *Output) Failed(err error) error {
 }
 
 // Close removes all that is not published.
-func (o *Output) Close() {
+func (o *stagedOutput) Close() {
 	if o.root != nil {
 		o.root.Close()
 	}
@@ -130,7 +128,7 @@ func escape(text, notFirst string, limit int) string {
 }
 
 // add calls create with the first free name in a directory of the output: NAME.EXT, NAME~2.EXT and so on.
-func (o *Output) add(dir, text, extension string, create func(name string) error) (name string, err error) {
+func (o *stagedOutput) add(dir, text, extension string, create func(name string) error) (name string, err error) {
 	for n, number := 2, ""; ; n, number = n+1, "~"+strconv.Itoa(n) {
 		name = filepath.Join(dir, SafeName(text, number+extension))
 		if err = create(name); !errors.Is(err, fs.ErrExist) {
@@ -140,7 +138,7 @@ func (o *Output) add(dir, text, extension string, create func(name string) error
 }
 
 // Create makes a file in a directory of the output, and returns its name there. The caller syncs and closes it.
-func (o *Output) Create(dir, text, extension string) (f *os.File, name string, err error) {
+func (o *stagedOutput) Create(dir, text, extension string) (f *os.File, name string, err error) {
 	name, err = o.add(dir, text, extension, func(name string) (err error) {
 		f, err = o.root.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 		return err
@@ -149,20 +147,20 @@ func (o *Output) Create(dir, text, extension string) (f *os.File, name string, e
 }
 
 // Mkdir is Create for a directory.
-func (o *Output) Mkdir(dir, text string) (name string, err error) {
+func (o *stagedOutput) Mkdir(dir, text string) (name string, err error) {
 	name, err = o.add(dir, text, "", func(name string) error { return o.root.Mkdir(name, 0o700) })
 	o.dirs = append(o.dirs, name)
 	return name, err
 }
 
 // Remove removes a file of the output.
-func (o *Output) Remove(name string) error { return o.Failed(o.root.Remove(name)) }
+func (o *stagedOutput) Remove(name string) error { return o.Failed(o.root.Remove(name)) }
 
 // Date sets the time of the last change of a file, where the file system allows that.
-func (o *Output) Date(name string, t time.Time) { _ = o.root.Chtimes(name, time.Time{}, t) }
+func (o *stagedOutput) Date(name string, t time.Time) { _ = o.root.Chtimes(name, time.Time{}, t) }
 
 // Publish renames a file or a directory in "." into place.
-func (o *Output) Publish(ctx context.Context, name string) error {
+func (o *stagedOutput) Publish(ctx context.Context, name string) error {
 	for _, dir := range o.dirs {
 		d, err := o.root.Open(dir)
 		if err == nil {

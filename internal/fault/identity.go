@@ -1,24 +1,3 @@
-// This file gives errors and log records an identity, by which a problem that lasts is reported once.
-//
-// An identity is a kind and a subject, and both come from values. The kind is the function that made the error or
-// logged the record, the kind of fault, and the errno or type of each cause. The subject is the paths, URLs and hosts
-// that the problem is about. Numbers, times, tids, local ports and the names of increments and entries never count:
-// they vary while the problem stays the same.
-//
-// Values do not separate everything: one function may find two problems with one file, and fmt.Errorf keeps only
-// text. So an identity also has a variant, a digest of the wording. It separates two problems only if the same build
-// of the program met both. Rewording a message makes another build, and therefore changes no behaviour.
-//
-// Code that makes an error or logs a warning needs nothing from this package. It passes paths and places to fault.New
-// as arguments, and logs the error itself under "err", not its text. Code that must not repeat itself keeps a Tracker,
-// in memory or in a stored record, and gives it each outcome, success too:
-//
-//	if w.reported.IsNew("status", problem.Of(err)) {
-//		log.Warn("cannot write the status", "target", target, "err", err)
-//	}
-//
-// Never compare the texts of two errors: compare Of(a) == Of(b), or use ID.Same for a stored identity.
-
 package fault
 
 import (
@@ -37,10 +16,10 @@ import (
 	"syscall"
 )
 
-// Identity is the identity of a problem. IDs are comparable, and the zero ID means that there is no problem.
+// Identity identifies a problem. Identities are comparable, and the zero Identity means that there is no problem.
 type Identity struct{ kind, subject, variant string }
 
-// IdentityOf returns the identity of an error, the zero ID for nil.
+// IdentityOf returns the identity of an error, the zero Identity for nil.
 func IdentityOf(err error) (id Identity) {
 	id.addError(err)
 	return id
@@ -140,7 +119,7 @@ func function(name string) string {
 	return ""
 }
 
-// The stored form of an ID has 16 hexadecimal digits, from three digests:
+// The stored form of an Identity has 16 hexadecimal digits, from three digests:
 //
 //	0                8       12        16
 //	| kind, subject  | build | variant |

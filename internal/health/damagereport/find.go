@@ -1,7 +1,3 @@
-// Package damagereport determines whether a database has known damage, so that an old backup may be the last one in
-// which an object or a blob is whole. Retention asks before it removes anything.
-//
-// A record that cannot be read is an error, and never counts as "no damage".
 package damagereport
 
 import (
@@ -22,18 +18,18 @@ import (
 	"zodbrepl/internal/sys/nodename"
 )
 
-// FailedDrill is the kind under which Find returns the failure of the last drill. It is not stored as a finding.
-const FailedDrill finding.Kind = "failed-drill"
+// failedDrill is the kind under which Find returns the failure of the last drill. It is not stored as a finding.
+const failedDrill finding.Kind = "failed-drill"
 
-// DamagedTarget is the kind for a target that may need the files of the repository for its repair.
-const DamagedTarget finding.Kind = "damaged-target"
+// damagedTarget is the kind for a target that may need the files of the repository for its repair.
+const damagedTarget finding.Kind = "damaged-target"
 
 // DamagedElsewhere is the kind in a target for another copy that may need its files. It ends with its epoch.
 const DamagedElsewhere finding.Kind = "damaged-elsewhere"
 
 // IsOfCopy reports whether a finding is about the files of a repository or a target, and not about the database.
 func IsOfCopy(f finding.Finding) bool {
-	return f.Kind == finding.DamagedRepository || f.Kind == DamagedTarget
+	return f.Kind == finding.DamagedRepository || f.Kind == damagedTarget
 }
 
 // Site says where damage may be recorded.
@@ -73,7 +69,7 @@ func recorded(ctx context.Context, repo backend.Source, master finding.Master) (
 	all = slices.Concat(all, record.All(), reported)
 	drill, _, unread := repository.ReadDrills(ctx, repo)
 	if drill != nil && !drill.OK {
-		all = append(all, finding.Finding{Kind: FailedDrill, Subject: repo.String(), Problem: drill.Problem})
+		all = append(all, finding.Finding{Kind: failedDrill, Subject: repo.String(), Problem: drill.Problem})
 	}
 	return slices.DeleteFunc(all, needsNoOldBackup), cmp.Or(record.Err(), err, unread)
 }

@@ -1,7 +1,3 @@
-// Package lowimpact reads and writes large files without evicting a server's pages from the page cache.
-//
-// A page that was in the cache before a read stays there. A page that the read brought in from the disk is dropped at
-// once. A page that was written is dropped when it is on the disk.
 package lowimpact
 
 import (

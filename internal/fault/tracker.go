@@ -9,7 +9,7 @@ import "maps"
 type Tracker map[string]string
 
 // IsNew records the current problem of a topic, and reports whether it is to be reported: it is not the one that the
-// topic had before. The zero ID ends the problem, and is never new.
+// topic had before. The zero Identity ends the problem, and is never new.
 func (t *Tracker) IsNew(topic string, id Identity) bool {
 	known := id.Same((*t)[topic])
 	return t.IsNewReason(topic, id.String()) && !known

@@ -1,8 +1,3 @@
-// Package keyinput keeps the keys that a process has received through pipes. A pipe can be read once, but a command
-// opens its targets many times.
-//
-// Only Receive reads a pipe, and a command calls it for the keys that it was given. A path that a hint or a state
-// remembers from another process is never awaited: /dev/stdin is something else by then, and may never end.
 package keyinput
 
 import (
@@ -50,7 +45,8 @@ func descriptor(path string) (fd int, ok bool) {
 	return fd, path == "/dev/stdin" || err == nil && (dir == "/dev/fd/" || dir == "/proc/self/fd/")
 }
 
-// Receive reads a pipe to its end, unless that was done before, and ignores any other path. Key reports a failure.
+// Receive reads a pipe to its end, unless that was done before, and ignores any other path. FromPipe reports a
+// failure.
 func Receive(path string) {
 	if !IsPipe(path) {
 		return

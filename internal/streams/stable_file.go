@@ -1,12 +1,3 @@
-// This file makes the verification of a file hold for its other reads. A file is verified by one read and sent by
-// another, and a failing disk or mount may return other bytes each time.
-//
-//	content, err := steady.New(f)
-//	err = blob.Check(ctx, blob.In(content), b)
-//	_, err = target.Put(ctx, name, content, content.Size(), nil) // sends the verified bytes, or fails
-//
-// Bytes that nothing can verify yet are read with [Twice].
-
 package streams
 
 import (
@@ -25,8 +16,14 @@ const block = 32 << 10
 
 var blocks = sync.Pool{New: func() any { return new([block]byte) }}
 
-// StableFile is an open file of which every read returns the same bytes as the first, or an error. Several goroutines may
-// read it at once.
+// StableFile is an open file of which every read returns the same bytes as the first, or an error. Several
+// goroutines may read it at once.
+//
+// A file is verified by one read and sent by another, and a failing disk or mount may return other bytes each time:
+//
+//	content, err := streams.NewStableFile(f)
+//	err = blob.Check(ctx, blob.In(content), b)
+//	_, err = target.Put(ctx, name, content, content.Size(), nil) // sends the verified bytes, or fails
 type StableFile struct {
 	f    io.ReaderAt
 	name string
@@ -34,7 +31,7 @@ type StableFile struct {
 	sums []atomic.Uint32 // 0: the block was not read yet
 }
 
-// NewStableFile returns the File of f, with the size that f has now. The caller closes f.
+// NewStableFile returns the StableFile of f, with the size that f has now. The caller closes f.
 func NewStableFile(f *os.File) (*StableFile, error) {
 	fi, err := f.Stat()
 	if err != nil {
@@ -46,7 +43,7 @@ func NewStableFile(f *os.File) (*StableFile, error) {
 	return StableFileOf(f, fi.Size(), f.Name()), nil
 }
 
-// StableFileOf returns the File of the first size bytes of any content, which may be that File already.
+// StableFileOf returns the StableFile of the first size bytes of any content, which may be that StableFile already.
 func StableFileOf(content io.ReaderAt, size int64, name string) *StableFile {
 	if s, ok := content.(*StableFile); ok && s.size == size {
 		return s
@@ -63,7 +60,7 @@ func (s *StableFile) Name() string { return s.name }
 // Size returns the size in bytes.
 func (s *StableFile) Size() int64 { return s.size }
 
-// Open returns a reader of the whole file, whatever the name, so that the File can stand for its repository.
+// Open returns a reader of the whole file, whatever the name, so that the StableFile can stand for its repository.
 func (s *StableFile) Open(context.Context, string) (io.ReadCloser, error) {
 	return io.NopCloser(io.NewSectionReader(s, 0, s.size)), nil
 }

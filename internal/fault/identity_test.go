@@ -128,8 +128,8 @@ func TestATrackerReportsAProblemOnceUntilItEnds(t *testing.T) {
 		topic string
 		id    Identity
 		isNew bool
-	}{{"x", Identity{}, false}, {"x", a, true}, {"x", a, false}, {"y", a, true}, {"x", b, true}, {"x", IdentityOf(nil), false},
-		{"x", b, true}} {
+	}{{"x", Identity{}, false}, {"x", a, true}, {"x", a, false}, {"y", a, true}, {"x", b, true},
+		{"x", IdentityOf(nil), false}, {"x", b, true}} {
 		require.Equal(t, step.isNew, tr.IsNew(step.topic, step.id), i)
 		require.Equal(t, step.id != Identity{}, tr.Has(step.topic), i)
 	}

@@ -13,11 +13,11 @@ const piece = 256 << 10
 
 var pieces = sync.Pool{New: func() any { return new([piece]byte) }}
 
-// ReadTwice returns a reader of r that returns only bytes, and an end, on which two reads agree. It is for bytes that have
-// no checksum yet: the hash of a faulty read would vouch for the wrong bytes from then on.
+// ReadTwice returns a reader of r that returns only bytes, and an end, on which two reads agree. It is for bytes that
+// have no checksum yet: the hash of a faulty read would vouch for the wrong bytes from then on.
 func ReadTwice(r io.ReaderAt, name string) io.ReaderAt { return twice{r, name} }
 
-// ReadSectionTwice returns the bytes of [Twice] from start to end.
+// ReadSectionTwice returns the bytes of [ReadTwice] from start to end.
 func ReadSectionTwice(r io.ReaderAt, name string, start, end int64) io.Reader {
 	return io.NewSectionReader(ReadTwice(r, name), start, end-start)
 }

@@ -1,5 +1,3 @@
-// This file checks the free space of a file system before a long write begins.
-
 package durable
 
 import (
@@ -11,8 +9,8 @@ import (
 	"zodbrepl/internal/text/units"
 )
 
-// RequireSpace returns an error that matches unix.ENOSPC if a directory has fewer free bytes than who needs. A file system
-// that reports no size passes: its write will fail instead.
+// RequireSpace returns an error that matches unix.ENOSPC if a directory has fewer free bytes than who needs. A file
+// system that reports no size passes: its write will fail instead.
 func RequireSpace(dir string, need int64, who string) error {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dir, &disk); err != nil {

@@ -1,8 +1,3 @@
-// Package auditstate is this host's record of what was found good in each copy of a site. A finding says that something
-// is bad, and its absence proves nothing.
-//
-// The records are in hints/ of the master's repository, and those of a standby beside its Data.fs. One that is lost or
-// damaged means "never examined". Only Used outlives the repository.
 package auditstate
 
 import (
@@ -33,8 +28,8 @@ const (
 // Dir is the directory of the records in the repository.
 const Dir = "hints"
 
-// RepeatWindow is the time within which a second healing of a copy counts as repeated damage.
-const RepeatWindow = 30 * 24 * time.Hour
+// repeatWindow is the time within which a second healing of a copy counts as repeated damage.
+const repeatWindow = 30 * 24 * time.Hour
 
 // Record is about one copy and one depth.
 type Record struct {
@@ -141,11 +136,11 @@ const healedExt = "healed"
 // HealingsPath returns the file that a person removes to acknowledge repeated damage.
 func (o Of) HealingsPath() string { return o.Repository.Path(o.File(healedExt)) }
 
-// Healings returns those of the last RepeatWindow, the oldest first. Two or more are repeated damage. One that
+// Healings returns those of the last repeatWindow, the oldest first. Two or more are repeated damage. One that
 // IsLoss does not expire.
 func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {
 	for _, h := range read[[]Healing](ctx, o, healedExt) {
-		if h.IsLoss() || now.Sub(h.At).Abs() < RepeatWindow {
+		if h.IsLoss() || now.Sub(h.At).Abs() < repeatWindow {
 			recent = append(recent, h)
 		}
 	}

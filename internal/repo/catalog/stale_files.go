@@ -1,6 +1,3 @@
-// This file finds the files of a repository that have transactions of a master after the boundary at which its
-// successor was promoted. They are no part of the history, and may be the last copy of those commits.
-
 package catalog
 
 import (
@@ -23,8 +20,8 @@ func IsReplaced(epoch int, promoted *history.Entry) bool {
 	return epoch >= promoted.Previous.Epoch && epoch < promoted.Epoch
 }
 
-// StaleIncrement returns the name, perhaps in quarantine, of a data file with transactions that a promotion did not have;
-// "" if there is none. past is that of repo, and has the promotion.
+// StaleIncrement returns the name, perhaps in quarantine, of a data file with transactions that a promotion did not
+// have; "" if there is none. past is that of repo, and has the promotion.
 func StaleIncrement(repo *repository.Repository, past *repository.Past, promoted *history.Entry) string {
 	for _, inc := range past.Stale {
 		if inc.Empty() || !IsReplaced(inc.Entry.Epoch, promoted) ||
@@ -45,8 +42,8 @@ func StaleIncrement(repo *repository.Repository, past *repository.Past, promoted
 	return ""
 }
 
-// StaleJournal returns the name, perhaps in quarantine, of a journal with transactions that a promotion did not have; "" if
-// there is none. The repository need not have the promotion.
+// StaleJournal returns the name, perhaps in quarantine, of a journal with transactions that a promotion did not have;
+// "" if there is none. The repository need not have the promotion.
 func StaleJournal(ctx context.Context, src backend.Source, promoted *history.Entry) (string, error) {
 	files, err := src.List(ctx, journal.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

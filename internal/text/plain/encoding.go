@@ -1,5 +1,3 @@
-// This file reads text as editors save it. Files that people write go through it; stored files never do.
-
 package plain
 
 import (
@@ -11,8 +9,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// DecodeFile converts UTF-16 with a byte order mark to UTF-8, and the line ends of a file that has only CR to LF. It drops
-// a mark at the beginning of any line, as joined files have them. All other bytes stay, also invalid ones.
+// DecodeFile converts UTF-16 with a byte order mark to UTF-8, and the line ends of a file that has only CR to LF. It
+// drops a mark at the beginning of any line, as joined files have them. All other bytes stay, also invalid ones.
 func DecodeFile(content []byte) []byte {
 	const mark = "\ufeff"
 	text, err := unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Bytes(content)
