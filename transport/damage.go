@@ -82,7 +82,8 @@ func (d *damageReporter) forward(ctx context.Context, hint *hints.Hint, newest h
 
 // dropEcho removes the report about a source from the repository into which this host backs up. It has come with a
 // refill from a target, and no later shipment would clear it.
-func (d *damageReporter) dropEcho(ctx context.Context, head history.Record, found []finding.Finding) []finding.Finding {
+func (d *damageReporter) dropEcho(ctx context.Context, head history.Record,
+	found []finding.Finding) []finding.Finding {
 	isEcho := func(f finding.Finding) bool { return f.Kind == damagereport.DamagedElsewhere }
 	if !slices.ContainsFunc(found, isEcho) {
 		return found

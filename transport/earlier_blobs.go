@@ -98,12 +98,14 @@ func (bs *blobSender) sendUnstored(ctx context.Context, incs []repository.Increm
 	}
 	listed := repository.AllBlobs(ctx, bs.route.repo, incs)
 	unstored := blob.Without(listed, blob.InStore(listed))
-	lacking, _, err := repository.FindLackingBlobs(ctx, bs.route.target, nil, unstored, int(n), func(blob.ID, error) {})
+	lacking, _, err := repository.FindLackingBlobs(ctx, bs.route.target, nil, unstored, int(n),
+		func(blob.ID, error) {})
 	if err != nil {
 		return err
 	}
 	var sent atomic.Int64
-	err = bs.route.target.PutBlobs(ctx, bs.measured(ctx, lacking), bs.route.repo, func(bytes int64) { sent.Add(bytes) })
+	err = bs.route.target.PutBlobs(ctx, bs.measured(ctx, lacking), bs.route.repo,
+		func(bytes int64) { sent.Add(bytes) })
 	bs.sent += sent.Load()
 	return err
 }

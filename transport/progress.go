@@ -18,8 +18,8 @@ type ShipProgress struct {
 	RunDone, RunTotal int64
 }
 
-// progressMeter counts the files that a target is missing, and reports how far they are sent. It is safe for concurrent
-// use.
+// progressMeter counts the files that a target is missing, and reports how far they are sent. It is safe for
+// concurrent use.
 type progressMeter struct {
 	route    route
 	observer func(ShipProgress) // nil: none

@@ -18,9 +18,9 @@ import (
 	"zodbrepl/internal/sys/crashpoint"
 )
 
-// shipment is a run for one target; ship has its steps. The shipment compares the two logs and copies entries in order.
-// Its parts do the other jobs. A part keeps its own state, and values that are constant during the run. A value that
-// the run changes, such as from, log or hint, must be an argument of each call: a stored copy would become stale.
+// shipment is a run for one target; ship has its steps. The shipment compares the two logs and copies entries in
+// order. Its parts do the other jobs. A part keeps its own state, and values that are constant during the run. A value
+// that the run changes, such as from, log or hint, must be an argument of each call: a stored copy would become stale.
 type shipment struct {
 	ShipOptions
 	where string

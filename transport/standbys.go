@@ -148,7 +148,8 @@ func (c standbyCheck) warnOf(ctx context.Context, hint *hints.Hint, a repository
 			"standby", a.Host, "condition", a.Condition, "reason", a.Message,
 			"next", "on the standby, zodbrepl status shows what to do")
 	case !l.Since.IsZero() && waits > lagLimit:
-		c.route.logger.Log(ctx, level("lags"), "a standby lags: is watch running there? "+over, "target", c.route.where,
+		c.route.logger.Log(ctx, level("lags"), "a standby lags: is watch running there? "+over,
+			"target", c.route.where,
 			"standby", a.Host, "increments", l.Increments, "waiting", waits.Round(time.Second),
 			"applied", a.Entry.Name, "tid", a.LastTID)
 	case a.Condition == "behind": // a rejoin has made it a standby, and watch has not followed since

@@ -147,7 +147,7 @@ func restoring(r browse.Removal) fault.Command {
 	if r.HasParent {
 		c = c.With("--cut-parents")
 	}
-	return c.With("--at", at, "-o", browse.SafeName(r.Name, "-"+oid[2:]+".zexp"))
+	return c.With("--at", at, "-o", browse.SafeFileName(r.Name, "-"+oid[2:]+".zexp"))
 }
 
 func printRemovals(w io.Writer, all []browse.Removal) {

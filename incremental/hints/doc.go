@@ -12,9 +12,9 @@
 //   - A hint is replaced atomically.
 //
 // Much of a hint is a cache, whose loss costs the next run time or repeats a warning. The rest records the past, and
-// its loss disables a check: [CheckLost], for example, notices a lost log only by the hint. Other packages keep records
-// in the same directory, such as the audit's warning that recovery points are gone. docs/format.md lists the files and
-// what their loss costs.
+// its loss disables a check: [CheckLost], for example, notices a lost log only by the hint. Other packages keep
+// records in the same directory, such as the audit's warning that recovery points are gone. docs/format.md lists the
+// files and what their loss costs.
 //
 // repozo ignores the directory, and ship does not send it.
 package hints

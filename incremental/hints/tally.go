@@ -11,8 +11,8 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// Tally counts the runs of an operation on the host of a repository, for metrics. Like each hint it may be lost: then
-// it begins anew. Two runs that end at the same moment may count as one.
+// Tally counts the runs of an operation on the host of a repository, for metrics. If it is lost, it begins anew.
+// Two runs that end at the same moment may count as one.
 type Tally struct {
 	// Took has the durations of the runs that had something to do, and have succeeded.
 	Took Durations `json:"took,omitzero"`

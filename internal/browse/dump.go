@@ -138,7 +138,7 @@ func (d *dump) run(ctx context.Context, item Item, isInto bool) (err error) {
 	if d.Output == "" {
 		return d.print(ctx, t)
 	} else if isInto {
-		d.Output = filepath.Join(d.Output, SafeName(t.name, t.extension))
+		d.Output = filepath.Join(d.Output, SafeFileName(t.name, t.extension))
 	}
 	if d.out, err = beginOutput(d.Output); err != nil {
 		return err

@@ -104,8 +104,8 @@ func (o *stagedOutput) Close() {
 // maxName leaves room for a number and an extension in the 255 bytes of a file name.
 const maxName = 180
 
-// SafeName returns a file name for any text. It is neither hidden nor an option, and has %XX for what is unsafe.
-func SafeName(text, extension string) string {
+// SafeFileName returns a file name for any text. It is neither hidden nor an option, and has %XX for what is unsafe.
+func SafeFileName(text, extension string) string {
 	return cmp.Or(escape(text, ".-~ ", maxName), "_") + escape(extension, "", 40)
 }
 
@@ -130,7 +130,7 @@ func escape(text, notFirst string, limit int) string {
 // add calls create with the first free name in a directory of the output: NAME.EXT, NAME~2.EXT and so on.
 func (o *stagedOutput) add(dir, text, extension string, create func(name string) error) (name string, err error) {
 	for n, number := 2, ""; ; n, number = n+1, "~"+strconv.Itoa(n) {
-		name = filepath.Join(dir, SafeName(text, number+extension))
+		name = filepath.Join(dir, SafeFileName(text, number+extension))
 		if err = create(name); !errors.Is(err, fs.ErrExist) {
 			return name, o.Failed(err)
 		}

@@ -21,7 +21,7 @@ func TestASafeNameIsNoPathOptionOrHiddenFile(t *testing.T) {
 		{"a/b\n", "./c", "a%2Fb%0A.%2Fc"},
 		{strings.Repeat("a", 300), ".txt", strings.Repeat("a", maxName) + ".txt"},
 	} {
-		require.Equal(t, c.want, SafeName(c.text, c.extension))
+		require.Equal(t, c.want, SafeFileName(c.text, c.extension))
 	}
 }
 

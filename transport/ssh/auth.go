@@ -14,7 +14,7 @@ import (
 	"golang.org/x/crypto/ssh/agent"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/textfile"
 )
 
 // identity provides the keys of the agent and of files for one host.
@@ -100,9 +100,9 @@ func (id *identity) fromAgent() []ssh.Signer {
 // fromFile returns the key in a file, through the agent if the key is encrypted or the file has only the public half.
 // It returns nil, and makes a note, when the key cannot be used.
 func (id *identity) fromFile(file string, inAgent []ssh.Signer) ssh.Signer {
-	b, err := plain.ReadFile(file)
+	b, err := textfile.Read(file)
 	if err != nil {
-		b, err2 := plain.ReadFile(file + ".pub") // only the agent may have the private half
+		b, err2 := textfile.Read(file + ".pub") // only the agent may have the private half
 		if s := find(inAgent, b); err2 == nil && s != nil {
 			return s
 		}
@@ -123,7 +123,7 @@ func (id *identity) fromFile(file string, inAgent []ssh.Signer) ssh.Signer {
 		var public []byte
 		if locked.PublicKey != nil {
 			public = ssh.MarshalAuthorizedKey(locked.PublicKey)
-		} else if public, err = plain.ReadFile(file + ".pub"); err != nil {
+		} else if public, err = textfile.Read(file + ".pub"); err != nil {
 			public = nil
 		}
 		if s := find(inAgent, public); s != nil {
@@ -154,7 +154,7 @@ func find(signers []ssh.Signer, public []byte) ssh.Signer {
 
 func (id *identity) certificates(files []string) (certs []*ssh.Certificate) {
 	for _, file := range files {
-		b, err := plain.ReadFile(file)
+		b, err := textfile.Read(file)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/textfile"
 )
 
 // line is a line of ssh's configuration: a keyword, blanks or a =, and at least one word.
@@ -21,7 +21,7 @@ type line struct {
 
 // readLines reads a file of ssh's configuration, without the files that it includes, and without unrelated lines.
 func readLines(name string) (lines []line, err error) {
-	b, err := plain.ReadFile(name)
+	b, err := textfile.Read(name)
 	if err != nil {
 		return nil, err
 	}

@@ -15,8 +15,8 @@ import (
 	"zodbrepl/internal/sys/durable"
 )
 
-// IsReplaced reports whether a promotion has ended an epoch.
-func IsReplaced(epoch int, promoted *history.Entry) bool {
+// IsEpochReplaced reports whether a promotion has ended an epoch.
+func IsEpochReplaced(epoch int, promoted *history.Entry) bool {
 	return epoch >= promoted.Previous.Epoch && epoch < promoted.Epoch
 }
 
@@ -24,7 +24,7 @@ func IsReplaced(epoch int, promoted *history.Entry) bool {
 // have; "" if there is none. past is that of repo, and has the promotion.
 func StaleIncrement(repo *repository.Repository, past *repository.Past, promoted *history.Entry) string {
 	for _, inc := range past.Stale {
-		if inc.Empty() || !IsReplaced(inc.Entry.Epoch, promoted) ||
+		if inc.Empty() || !IsEpochReplaced(inc.Entry.Epoch, promoted) ||
 			inc.Entry.Data.LastTID <= promoted.Promotion.Boundary.LastTID {
 			continue
 		}
@@ -52,7 +52,7 @@ func StaleJournal(ctx context.Context, src backend.Source, promoted *history.Ent
 	for _, f := range files {
 		stem, _, _ := strings.Cut(f.Name(), ".")
 		of, err := history.ParseName(stem)
-		if err != nil || !IsReplaced(of.Epoch, promoted) || of.Next().Compare(promoted.Previous.Name) < 0 {
+		if err != nil || !IsEpochReplaced(of.Epoch, promoted) || of.Next().Compare(promoted.Previous.Name) < 0 {
 			continue
 		}
 		if strings.HasSuffix(f.Name(), durable.QuarantineSuffix) { // a backup has found such transactions in it

@@ -24,7 +24,7 @@ func promotionAfter(previous history.Ref, last filestorage.TID) *history.Entry {
 func TestAPromotionReplacesTheEpochsFromItsPredecessorOn(t *testing.T) {
 	promoted := &history.Entry{Name: history.Name{Epoch: 4}, Previous: &history.Ref{Name: history.Name{Epoch: 2}}}
 	for epoch, want := range map[int]bool{1: false, 2: true, 3: true, 4: false} {
-		require.Equal(t, want, catalog.IsReplaced(epoch, promoted), "epoch %d", epoch)
+		require.Equal(t, want, catalog.IsEpochReplaced(epoch, promoted), "epoch %d", epoch)
 	}
 }
 

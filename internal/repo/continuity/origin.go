@@ -1,9 +1,3 @@
-// This file finds out how the head of a target stands in the repository that is shipped there. That is the fact
-// by which history.Judge decides what the target gets next, for ship and for check alike.
-//
-// A repository need not have the entries that a target lags at: another master made them, or retention removed them.
-// Then other evidence shows that the target has no other history, and a full backup bridges the gap.
-
 package continuity
 
 import (

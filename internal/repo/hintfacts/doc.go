@@ -1,5 +1,5 @@
-// Package hintfacts reads and writes the facts that a hint stores in its map Told, beside the warnings that were given.
-// A fact decides what a later run does, while a stored warning only decides the level of a log line.
+// Package hintfacts reads and writes the facts that a hint stores in its map Told, beside the warnings that were
+// given. A fact decides what a later run does, while a stored warning only decides the level of a log line.
 //
 //	h := hints.Read(ctx, repo, name)
 //	hintfacts.SetWantsPatches(&h, true)

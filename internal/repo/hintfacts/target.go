@@ -39,8 +39,8 @@ func SetWantsPatches(h *hints.Hint, wants bool) {
 	h.SetReason(keyWantsPatches, value)
 }
 
-// PatchObstacle returns why a standby of the target may be unable to read a patch, or "" if all of them can. isKnown is
-// false if no shipment has recorded either.
+// PatchObstacle returns why a standby of the target may be unable to read a patch, or "" if all of them can. isKnown
+// is false if no shipment has recorded either.
 func PatchObstacle(h hints.Hint) (obstacle string, isKnown bool) {
 	value := h.Told[keyPatchReaders]
 	if value == allReaders {

@@ -12,11 +12,11 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// StrayReason describes the mistake that IsStrayIn detects.
+// StrayReason describes the mistake that HasStrayKey detects.
 const StrayReason = "key= is part of the target's name, so it selects no key"
 
-// IsStrayIn reports whether a path, or a URL before its options, contains key=.
-func IsStrayIn(where string) bool {
+// HasStrayKey reports whether a path, or a URL before its options, contains key=.
+func HasStrayKey(where string) bool {
 	if strings.Contains(where, "://") {
 		where, _, _ = strings.Cut(where, "?")
 		where, _ = url.PathUnescape(where) // a malformed URL is never opened
@@ -27,7 +27,7 @@ func IsStrayIn(where string) bool {
 // RefuseStray returns an error for a target with key= in its name, unless it is a directory that exists or a prefix
 // that has a log. It does not touch any other target.
 func RefuseStray(ctx context.Context, target backend.Place, where string) error {
-	if !IsStrayIn(where) {
+	if !HasStrayKey(where) {
 		return nil
 	}
 	const remedy = "take key= out of the name, and give the key with --key FILE, or after a ? in a quoted URL"

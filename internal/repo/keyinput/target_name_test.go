@@ -18,7 +18,7 @@ func TestAKeyIsStrayOutsideTheOptionsOfAURL(t *testing.T) {
 		"/mnt/site?key=writer.key":                true,
 		"/mnt/keys/site":                          false,
 	} {
-		require.Equal(t, want, IsStrayIn(where), where)
+		require.Equal(t, want, HasStrayKey(where), where)
 	}
 }
 

@@ -1,3 +1,5 @@
+// Package plain makes text that others wrote safe to print: a path, a host name or the message of a server may hold
+// the commands of a terminal, marks that turn the direction of writing, or bytes that are no text.
 package plain
 
 import (

@@ -106,7 +106,7 @@ func (s search) inIncrements(ctx context.Context, sight history.Sight) (string, 
 		if e.Kind.Closes() {
 			head = e.Before
 		}
-		if !catalog.IsReplaced(e.Head.Epoch, s.promoted) || head.Compare(s.promoted.Previous.Name) <= 0 {
+		if !catalog.IsEpochReplaced(e.Head.Epoch, s.promoted) || head.Compare(s.promoted.Previous.Name) <= 0 {
 			continue
 		}
 		switch r, ok, err := s.log.NewestIncrement(ctx, head); {
@@ -127,7 +127,8 @@ func (s search) inJournals(ctx context.Context) (string, error) {
 	}
 	problems, err := repository.JournalProblems(ctx, s.src, *s.promoted.Previous)
 	for _, p := range problems {
-		if of, err := history.ParseName(path.Base(p.File)); err == nil && catalog.IsReplaced(of.Epoch, s.promoted) {
+		of, err := history.ParseName(path.Base(p.File))
+		if err == nil && catalog.IsEpochReplaced(of.Epoch, s.promoted) {
 			return p.Err.Error(), nil
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/textfile"
 )
 
 const (
@@ -114,7 +115,7 @@ func readValues(path string, isList bool) (values []string, err error) {
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxValueFile+1))
-	text := strings.TrimRight(string(plain.DecodeFile(b)), "\r\n")
+	text := strings.TrimRight(string(textfile.Decode(b)), "\r\n")
 	switch {
 	case err != nil:
 		return nil, err

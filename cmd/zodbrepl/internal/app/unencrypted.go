@@ -24,7 +24,7 @@ func (c *Common) WarnOfPlainText(targets ...site.Address) func(string, *slog.Log
 
 // WhyKeyIsMissed returns why a target without a key may have been meant to have one, "" if nothing suggests that.
 func WhyKeyIsMissed(target site.Address) string {
-	if keyinput.IsStrayIn(target.String()) {
+	if keyinput.HasStrayKey(target.String()) {
 		return keyinput.StrayReason
 	}
 	variable := Setting{Name: "key"}.variableName()

@@ -11,7 +11,7 @@ import (
 	"regexp"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/textfile"
 )
 
 // admitClients lets only clients connect whose certificate, or its authority, is in a file or a directory.
@@ -20,7 +20,7 @@ func admitClients(server *tls.Config, path string, log *slog.Logger) error {
 	if fi, err := os.Stat(path); err == nil && fi.IsDir() {
 		return admitDirectory(server, path, log)
 	}
-	known, err := plain.ReadFile(path)
+	known, err := textfile.Read(path)
 	if err == nil && !server.ClientCAs.AppendCertsFromPEM(known) {
 		err = fault.New(fault.Usage, "--zeo-clients: %s has no certificate", path)
 	}
@@ -56,7 +56,7 @@ func certificatesIn(dir string) (*x509.CertPool, error) {
 		if !hashed.MatchString(e.Name()) {
 			continue
 		}
-		text, err := plain.ReadFile(filepath.Join(dir, e.Name()))
+		text, err := textfile.Read(filepath.Join(dir, e.Name()))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the link to a removed certificate stays
 			return nil, err
 		}

@@ -26,7 +26,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/textfile"
 )
 
 // File is a configuration.
@@ -104,7 +104,7 @@ func Parse(path string, content []byte, known []string) (File, error) {
 	if len(content) > maxFile {
 		return File{}, fault.New(fault.Usage, "%s has more than %d bytes", path, maxFile)
 	}
-	content = plain.DecodeFile(content)
+	content = textfile.Decode(content)
 	file, err := parse(path, content, known)
 	if err != nil {
 		err = blameCharacter(path, string(content), err, func(text string) error {

@@ -22,7 +22,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
-	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/textfile"
 )
 
 // maxConfigBytes is at least the size of any file that package config reads.
@@ -135,7 +135,7 @@ func (s *setup) addition(old []byte) (text []byte, file config.File, err error) 
 		heading = "\n" + heading
 	}
 	parse := func(policy string) error {
-		text = slices.Concat(old, plain.EncodeLike(old, heading+policy+s.storagesText()))
+		text = slices.Concat(old, textfile.EncodeLike(old, heading+policy+s.storagesText()))
 		if file, err = config.Parse(s.Config, text, app.SettingNames()); err != nil {
 			return err
 		}

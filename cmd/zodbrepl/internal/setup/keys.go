@@ -13,7 +13,7 @@ func (s *setup) adviseOnKeys(hasFailed bool) {
 		for _, a := range db.targets {
 			switch {
 			case a.DecidesKey():
-			case key == "" && keyinput.IsStrayIn(a.String()):
+			case key == "" && keyinput.HasStrayKey(a.String()):
 				s.warn("%s will not be encrypted: %s; write ?key=FILE after the name, in targets and from of %s",
 					a.Name, keyinput.StrayReason, s.Config)
 			case key == "" && app.WhyKeyIsMissed(a) != "":

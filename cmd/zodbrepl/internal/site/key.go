@@ -10,7 +10,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
-	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/textfile"
 )
 
 // keyed gives an address the key that the settings have in their URL of it, if they have one there, or else another.
@@ -145,7 +145,7 @@ func (d Database) IsPlainByChoice(target Address) bool {
 // mentionsKey reports whether a configuration that cannot be parsed may have a key.
 func mentionsKey(content []byte) bool {
 	return len(content) > 0 && regexp.MustCompile(`(?m)^([^#\n]*[ \t{,?&"'])?[Kk]ey["']?[ \t]*[:=]`).
-		MatchString(config.AsSeen(string(plain.DecodeFile(content))))
+		MatchString(config.AsSeen(string(textfile.Decode(content))))
 }
 
 // maxFile is the greatest size of a configuration, in bytes.

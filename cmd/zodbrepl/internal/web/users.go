@@ -18,7 +18,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/textfile"
 )
 
 // maxCost is the greatest cost of a password: about a quarter of a second of one core.
@@ -71,7 +71,7 @@ func checkNames(file string, hashes map[string][]byte) error {
 
 // readUsers reads a file of htpasswd -B: a line NAME:HASH for each user.
 func readUsers(file string) (map[string][]byte, error) {
-	text, err := plain.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, fault.New(fault.Usage, "--http-users").Because(err).
 			Remedy("check the path and the permissions; htpasswd -B creates such a file")

@@ -21,7 +21,7 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/timeout"
-	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/textfile"
 )
 
 // Options of a server. Address is required.
@@ -105,11 +105,11 @@ func newServer(h http.Handler, o Options) (*http.Server, error) {
 // they have changed.
 func TLS(cert, key string, log *slog.Logger) (*tls.Config, error) {
 	pair, err := newReread(func() (*tls.Certificate, error) {
-		certPEM, err := plain.ReadFile(cert)
+		certPEM, err := textfile.Read(cert)
 		if err != nil {
 			return nil, err
 		}
-		keyPEM, err := plain.ReadFile(key)
+		keyPEM, err := textfile.Read(key)
 		if err != nil {
 			return nil, err
 		}

@@ -1,4 +1,4 @@
-package plain
+package textfile
 
 import (
 	"os"
@@ -20,25 +20,25 @@ func TestAFileIsDecodedAsItsEditorSavedIt(t *testing.T) {
 		"truncated UTF-16 stays":            {"\xff\xfea\x00b", "\xff\xfea\x00b"},
 		"Latin-1 stays":                     {"caf\xe9", "caf\xe9"},
 	} {
-		require.Equal(t, c.want, string(DecodeFile([]byte(c.saved))), name)
+		require.Equal(t, c.want, string(Decode([]byte(c.saved))), name)
 	}
 }
 
 func TestAppendedTextHasTheEncodingOfItsFile(t *testing.T) {
 	for _, saved := range []string{"a", "\ufeffa", "\xff\xfea\x00", "\xfe\xff\x00a"} {
 		content := append([]byte(saved), EncodeLike([]byte(saved), "é\n")...)
-		require.Equal(t, "aé\n", string(DecodeFile(content)), "%q", saved)
+		require.Equal(t, "aé\n", string(Decode(content)), "%q", saved)
 	}
 }
 
-func TestReadFileDecodesAFileUnlessItIsHuge(t *testing.T) {
+func TestReadDecodesAFileUnlessItIsHuge(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "zodbrepl.yaml")
 	require.NoError(t, os.WriteFile(path, []byte("\ufeffa\r"), 0o600))
-	text, err := ReadFile(path)
+	text, err := Read(path)
 	require.NoError(t, err)
 	require.Equal(t, "a\n", string(text))
 
 	require.NoError(t, os.Truncate(path, maxFile+1))
-	_, err = ReadFile(path)
+	_, err = Read(path)
 	require.ErrorContains(t, err, path)
 }

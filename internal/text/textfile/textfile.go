@@ -1,4 +1,5 @@
-package plain
+// Package textfile reads text as editors save it. Files that people write go through it; stored files never do.
+package textfile
 
 import (
 	"bytes"
@@ -9,9 +10,9 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// DecodeFile converts UTF-16 with a byte order mark to UTF-8, and the line ends of a file that has only CR to LF. It
-// drops a mark at the beginning of any line, as joined files have them. All other bytes stay, also invalid ones.
-func DecodeFile(content []byte) []byte {
+// Decode converts UTF-16 with a byte order mark to UTF-8, and the line ends of a file that has only CR to LF. It drops
+// a mark at the beginning of any line, as joined files have them. All other bytes stay, also invalid ones.
+func Decode(content []byte) []byte {
 	const mark = "\ufeff"
 	text, err := unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder().Bytes(content)
 	if err != nil || bytes.ContainsRune(text, '\ufffd') { // no UTF-16, or not all of it
@@ -37,8 +38,8 @@ func EncodeLike(content []byte, text string) []byte {
 // maxFile is far more than any file that a person writes, and far less than a Data.fs that was given by mistake.
 const maxFile = 16 << 20
 
-// ReadFile returns the decoded content of a file.
-func ReadFile(path string) ([]byte, error) {
+// Read returns the decoded content of a file.
+func Read(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -48,5 +49,5 @@ func ReadFile(path string) ([]byte, error) {
 	if len(content) > maxFile {
 		return nil, fmt.Errorf("%s has more than %d bytes", path, maxFile)
 	}
-	return DecodeFile(content), err
+	return Decode(content), err
 }
