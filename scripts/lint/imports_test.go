@@ -18,67 +18,58 @@ import (
 // stands for a package and all below it. Tests are freer: one may drive a whole chain from below, but none imports a
 // command.
 var allowed = []struct{ from, to string }{
-	{"internal/sys/durable", "internal/fault internal/sys/kernel internal/streams"},
-	{"internal/sys/lowimpact", "internal/sys/kernel"},
-	{"internal/sys/lowimpact", "internal/sys/kernel"},
+	{"internal/browse", "internal/... filestorage incremental/blob incremental/repository restore"},
+	{"internal/browse/content", "filestorage filestorage/objects internal/browse/graph internal/fault " +
+		"internal/text/units internal/zodb/pickle"},
+	{"internal/browse/graph", "filestorage filestorage/objects internal/fault internal/streams internal/zodb/pickle"},
+	{"internal/browse/graph/graphtest", "filestorage fixtures"},
+	{"internal/browse/timeline", "internal/... filestorage incremental/backend incremental/blob " +
+		"incremental/repository restore"},
 	{"internal/fault", "internal/text/plain"},
-	{"internal/sys/durable", "internal/fault internal/text/units"},
-	{"internal/streams", "internal/fault"},
-	{"cmd/zodbrepl/internal/config", "internal/fault internal/text/plain"},
-	{"internal/text/plain", ""},
-	{"internal/repo/keyinput", "internal/fault internal/streams"},
-	{"internal/repo/keyinput", "incremental/backend incremental/history incremental/repository internal/fault"},
-	{"internal/health/damagereport", "internal/sys/nodename incremental/backend incremental/finding incremental/hints " +
-		"incremental/history incremental/repository internal/fault"},
-	{"internal/repo/catalog", "internal/sys/durable incremental/backend incremental/history incremental/journal " +
-		"incremental/repository"},
-	{"internal/repo/continuity", "filestorage incremental/backend incremental/hints incremental/history " +
-		"incremental/repository internal/repo/continuity internal/fault"},
-	{"internal/repo/dirlimit", "internal/fault"},
-	{"internal/testing/readtest", "internal/fault incremental/backend"},
-	{"internal/zodb/zconfig", "internal/fault"},
-	{"internal/sys/timeout", "internal/fault"},
-	{"internal/sys/netfs", "internal/sys/durable internal/fault internal/sys/kernel"},
-	{"internal/sys/lockfile", "internal/sys/clock internal/sys/durable internal/sys/kernel internal/sys/nodename internal/text/plain " +
-		"internal/sys/timeout incremental/history"},
-	{"internal/fault", "internal/fault"},
-	{"internal/health/triage", "internal/fault"},
-	{"internal/notify/hook", "internal/sys/clock internal/fault internal/text/plain internal/text/strictjson"},
-	{"internal/notify", "internal/sys/clock internal/fault internal/notify/hook internal/sys/nodename internal/text/plain " +
-		"internal/fault"},
-	{"cmd/zodbrepl/internal/web", "internal/fault internal/text/plain internal/sys/timeout"},
-	{"internal/repo/legacy", "internal/sys/crashpoint internal/fault internal/streams filestorage incremental/backend " +
-		"incremental/blob incremental/history internal/sys/nodename"},
-	{"internal/zodb/salvage", "internal/fault filestorage"},
-	{"internal/repo/catalog", "internal/sys/clock internal/repo/dirlimit internal/zodb/patch " +
-		"internal/sys/durable internal/fault internal/streams internal/zodb/salvage " +
-		"internal/streams filestorage incremental/backend incremental/blob incremental/history " +
-		"incremental/repository"},
-	{"internal/repo/continuity", "internal/repo/catalog internal/fault internal/zodb/salvage internal/streams filestorage " +
-		"incremental/backend incremental/history incremental/repository internal/zodb/revisions " +
-		"filestorage/objects"},
-	{"internal/zodb/revisions", "filestorage"},
-	{"internal/repo/patchstate", "internal/fault internal/sys/nodename internal/text/units incremental/backend incremental/hints " +
-		"incremental/repository"},
-	{"internal/streams", "internal/fault"},
-	{"internal/health/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
-		"incremental/history incremental/hints incremental/repository"},
 	{"internal/health/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
 		"incremental/hints incremental/history incremental/repository"},
+	{"internal/health/auditstate", "incremental/backend incremental/finding incremental/history " +
+		"incremental/repository internal/fault internal/repo/dirlimit internal/sys/clock internal/sys/crashpoint " +
+		"internal/sys/durable internal/sys/nodename"},
+	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
+		"incremental/repository internal/fault internal/sys/nodename"},
+	{"internal/health/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
+		"incremental/hints incremental/history incremental/repository"},
+	{"internal/health/triage", "internal/fault"},
+	{"internal/notify", "internal/fault internal/notify/hook internal/sys/clock internal/sys/nodename " +
+		"internal/text/plain"},
+	{"internal/notify/hook", "internal/fault internal/sys/clock internal/text/plain internal/text/strictjson"},
+	{"internal/repo/catalog", "filestorage incremental/backend incremental/blob incremental/history " +
+		"incremental/journal incremental/repository internal/fault internal/repo/dirlimit internal/streams " +
+		"internal/sys/clock internal/sys/durable internal/zodb/patch internal/zodb/salvage"},
+	{"internal/repo/continuity", "filestorage filestorage/objects incremental/backend incremental/hints " +
+		"incremental/history incremental/repository internal/fault internal/repo/catalog internal/repo/hintfacts " +
+		"internal/streams internal/zodb/revisions internal/zodb/salvage"},
+	{"internal/repo/dirlimit", "internal/fault"},
+	{"internal/repo/hintfacts", "incremental/backend incremental/finding incremental/hints incremental/history " +
+		"internal/fault"},
+	{"internal/repo/keyinput", "incremental/backend incremental/history incremental/repository internal/fault " +
+		"internal/streams"},
 	{"internal/repo/layers", "incremental/backend"},
-	{"internal/health/auditstate", "incremental/backend incremental/finding incremental/history incremental/repository " +
-		"internal/sys/clock internal/sys/crashpoint internal/repo/dirlimit internal/sys/durable internal/fault internal/sys/nodename"},
-	{"internal/browse/graph", "internal/fault internal/zodb/pickle internal/streams filestorage filestorage/objects"},
-	{"internal/browse/graph/graphtest", "filestorage fixtures"},
-	{"internal/browse/content", "internal/fault internal/browse/graph internal/zodb/pickle internal/text/units filestorage " +
-		"filestorage/objects"},
-	{"internal/browse/timeline", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
-		"restore"},
-	{"internal/browse", "internal/... filestorage incremental/blob incremental/repository restore"},
-	{"internal/browse", "internal/sys/crashpoint internal/sys/durable internal/fault"},
-	{"internal/text/moment", "internal/fault filestorage"},
+	{"internal/repo/legacy", "filestorage incremental/backend incremental/blob incremental/history internal/fault " +
+		"internal/streams internal/sys/crashpoint internal/sys/nodename"},
+	{"internal/repo/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +
+		"internal/repo/hintfacts internal/sys/nodename internal/text/units"},
+	{"internal/streams", "internal/fault"},
+	{"internal/sys/durable", "internal/fault internal/streams internal/sys/kernel internal/text/units"},
+	{"internal/sys/lockfile", "incremental/history internal/sys/clock internal/sys/durable internal/sys/kernel " +
+		"internal/sys/nodename internal/sys/timeout internal/text/plain"},
+	{"internal/sys/lowimpact", "internal/sys/kernel"},
+	{"internal/sys/netfs", "internal/fault internal/sys/durable internal/sys/kernel"},
+	{"internal/sys/timeout", "internal/fault"},
+	{"internal/testing/readtest", "incremental/backend internal/fault"},
 	{"internal/testing/s3test", "internal/testing/testkit"},
-	{"internal/testing/sitetest", "internal/testing/s3test"}, // its model shares no code with the product
+	// The model of the simulated site shares no code with the product.
+	{"internal/testing/sitetest", "internal/testing/s3test"},
+	{"internal/text/moment", "filestorage internal/fault"},
+	{"internal/zodb/revisions", "filestorage"},
+	{"internal/zodb/salvage", "filestorage internal/fault"},
+	{"internal/zodb/zconfig", "internal/fault"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
 	{"filestorage/objects", "internal/... filestorage"},
@@ -107,10 +98,11 @@ var allowed = []struct{ from, to string }{
 		"incremental/internal/layout"},
 	{"incremental/internal/patchmaker", "internal/... incremental/history"},
 	{"incremental/internal/idlist", "incremental/blob"},
+	{"incremental/internal/inflate", ""},
 	{"incremental/internal/layout", ""},
 	{"incremental/backend", "internal/... filestorage incremental/blob incremental/history"},
 	{"incremental/history", "internal/... filestorage"},
-	{"incremental/codec", "internal/..."},
+	{"incremental/codec", "internal/... incremental/internal/inflate"},
 	{"incremental/blob", "internal/... filestorage"},
 	{"incremental/journal", "internal/... filestorage incremental/blob incremental/history"},
 
@@ -164,14 +156,38 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/journal incremental/repository restore restore/diff restore/handover " +
 		"restore/node restore/rejoin restore/repair restore/standby fixtures"},
 
-	{"cmd/zodbrepl/internal/site", "internal/... incremental/backend incremental/hints incremental/history " +
-		"incremental/repository restore/node transport transport/encrypted"},
-	{"cmd/...", "internal/... filestorage incremental incremental/backend incremental/codec incremental/hints " +
-		"incremental/history incremental/repository incremental/retention incremental/verify transport " +
-		"transport/live transport/ssh restore restore/diff restore/handover restore/monitor restore/node " +
-		"restore/rejoin restore/standby restore/zeo incremental/finding incremental/blob incremental/scrub " +
-		"filestorage/objects restore/integrity restore/repair incremental/journal restore/export " +
-		"transport/encrypted transport/s3 cmd/zodbrepl/internal/site"},
+	{"cmd/zodbrepl/internal/app", "internal/... cmd/zodbrepl/internal/config cmd/zodbrepl/internal/journald " +
+		"cmd/zodbrepl/internal/site cmd/zodbrepl/internal/supervise cmd/zodbrepl/internal/ui " +
+		"cmd/zodbrepl/internal/web filestorage incremental incremental/backend incremental/codec " +
+		"incremental/finding incremental/hints incremental/repository incremental/retention restore " +
+		"restore/handover restore/monitor restore/node restore/rejoin restore/standby restore/zeo transport " +
+		"transport/encrypted transport/live"},
+	{"cmd/zodbrepl/internal/auditor", "internal/... cmd/zodbrepl/internal/app cmd/zodbrepl/internal/site " +
+		"incremental/backend incremental/hints incremental/history transport"},
+	{"cmd/zodbrepl/internal/config", "internal/fault internal/text/textfile"},
+	{"cmd/zodbrepl/internal/copysearch", "internal/... cmd/zodbrepl/internal/app cmd/zodbrepl/internal/config " +
+		"cmd/zodbrepl/internal/site cmd/zodbrepl/internal/ui filestorage incremental/backend incremental/hints " +
+		"incremental/history incremental/repository restore"},
+	{"cmd/zodbrepl/internal/daemon", "internal/... restore/monitor"},
+	{"cmd/zodbrepl/internal/journald", ""},
+	{"cmd/zodbrepl/internal/render", "internal/... cmd/zodbrepl/internal/ui filestorage incremental/history " +
+		"incremental/repository restore/diff restore/export restore/monitor restore/node restore/standby"},
+	{"cmd/zodbrepl/internal/setup", "internal/... cmd/zodbrepl/internal/app cmd/zodbrepl/internal/config " +
+		"cmd/zodbrepl/internal/site cmd/zodbrepl/internal/ui restore/monitor restore/node transport " +
+		"transport/encrypted"},
+	{"cmd/zodbrepl/internal/site", "internal/... cmd/zodbrepl/internal/config incremental/backend incremental/hints " +
+		"incremental/history incremental/repository restore/node transport transport/encrypted"},
+	{"cmd/zodbrepl/internal/supervise", ""},
+	{"cmd/zodbrepl/internal/ui", "internal/... cmd/zodbrepl/internal/journald filestorage filestorage/objects " +
+		"incremental/backend incremental/repository restore restore/handover restore/monitor restore/rejoin " +
+		"restore/standby transport"},
+	{"cmd/zodbrepl/internal/web", "internal/fault internal/sys/timeout internal/text/textfile"},
+	{"cmd/zodbrepl", "cmd/zodbrepl/internal/... internal/... filestorage filestorage/objects incremental " +
+		"incremental/backend incremental/blob incremental/codec incremental/finding incremental/hints " +
+		"incremental/history incremental/journal incremental/repository incremental/retention incremental/scrub " +
+		"incremental/verify restore restore/diff restore/export restore/handover restore/integrity restore/monitor " +
+		"restore/node restore/rejoin restore/repair restore/standby restore/zeo transport transport/encrypted " +
+		"transport/live transport/s3 transport/ssh"},
 	{"fixtures/...", "filestorage fixtures"},
 	{"scripts/...", "internal/... filestorage incremental/codec incremental/history incremental/repository " +
 		"fixtures"},
@@ -182,16 +198,15 @@ const onlyForCompat = "restore/diff restore/handover restore/monitor restore/rej
 
 // libraries lists, for a library of another module, the packages that may import it: the others use those packages.
 var libraries = map[string][]string{
-	"golang.org/x/crypto/ssh":                 {"zodbrepl/transport/ssh", "zodbrepl/internal/sshtest"},
-	"filippo.io/age":                          {"zodbrepl/transport/encrypted", "zodbrepl/internal/sitetest"},
-	"github.com/aws/aws-sdk-go-v2/service/s3": {"zodbrepl/transport/s3", "zodbrepl/internal/s3test"},
-	"github.com/pkg/sftp":                     {"zodbrepl/transport/sftp", "zodbrepl/internal/sshtest"},
+	"golang.org/x/crypto/ssh":                 {"zodbrepl/transport/ssh", "zodbrepl/internal/testing/sshtest"},
+	"filippo.io/age":                          {"zodbrepl/transport/encrypted", "zodbrepl/internal/testing/sitetest"},
+	"github.com/aws/aws-sdk-go-v2/service/s3": {"zodbrepl/transport/s3", "zodbrepl/internal/testing/s3test"},
+	"github.com/pkg/sftp":                     {"zodbrepl/transport/sftp", "zodbrepl/internal/testing/sshtest"},
 }
 
 // testOnly lists the packages that exist for tests: no package of the product imports them.
-var testOnly = []string{"fixtures/...", "internal/testing/sshtest", "internal/testing/testkit", "restore/restoretest",
-	"internal/browse/graph/graphtest",
-	"internal/testing/s3test", "internal/testing/sitetest", "transport/placetest", "scripts/..."}
+var testOnly = []string{"fixtures/...", "internal/testing/...", "internal/browse/graph/graphtest",
+	"restore/restoretest", "transport/placetest", "scripts/..."}
 
 // goPackage is what go list tells of a package.
 type goPackage struct {
@@ -250,7 +265,7 @@ func TestPackagesImportEachOtherOneWay(t *testing.T) {
 			}
 		}
 		for _, to := range append(p.TestImports, p.XTestImports...) {
-			require.False(t, strings.HasPrefix(to, "zodbrepl/cmd/") && !strings.HasPrefix(to+"/", p.ImportPath+"/"),
+			require.False(t, matches("zodbrepl/cmd/...", to) && !matches("zodbrepl/cmd/...", p.ImportPath),
 				"the tests of %s import %s", p.ImportPath, to)
 		}
 	}
@@ -279,6 +294,7 @@ func TestTheRulesRefuseWhatTheyShould(t *testing.T) {
 		{"the transport does not know the standby", "zodbrepl/transport", "zodbrepl/restore", false},
 		{"nothing imports a command", "zodbrepl/scripts/demo", "zodbrepl/cmd/zodbrepl", false},
 		{"the product has no fixtures in it", "zodbrepl/cmd/zodbrepl", "zodbrepl/fixtures", false},
+		{"printing does not know parsing", "cmd/zodbrepl/internal/ui", "cmd/zodbrepl/internal/app", false},
 		{"a new package needs a layer", "zodbrepl/stream", "zodbrepl/filestorage", false},
 		{"a new room needs a layer", "zodbrepl/restore/attic", "zodbrepl/filestorage", false},
 		{"the standby does not know the monitor", "zodbrepl/restore/standby", "zodbrepl/restore/monitor", false},
@@ -291,7 +307,7 @@ func TestTheRulesRefuseWhatTheyShould(t *testing.T) {
 		{"the log does not know the repository", "zodbrepl/incremental/history", "zodbrepl/incremental", false},
 		{"shipping asks the judge", "zodbrepl/transport", "zodbrepl/incremental/history", true},
 		{"a connection does not judge", "zodbrepl/transport/sftp", "zodbrepl/incremental/history", false},
-		{"the product has no helpers of tests in it", "zodbrepl/filestorage", "zodbrepl/internal/testkit", false},
+		{"the product has no test helpers in it", "zodbrepl/filestorage", "zodbrepl/internal/testing/testkit", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			require.Equal(t, c.allowed, forbidden(c.from, c.to) == "")

@@ -41,7 +41,7 @@ nothing() { [ -z "$("$@" | tee /dev/stderr)" ]; }
 # The tests need Linux, so only the product is vetted: the packages with files for other systems.
 vet_darwin() {
 	local package
-	for package in cmd/zodbrepl internal/sys/kernel; do
+	for package in cmd/zodbrepl cmd/zodbrepl/internal/* internal/sys/kernel; do
 		go list -f '{{range .GoFiles}}{{$.Dir}}/{{.}} {{end}}' "./$package" | xargs go vet || return
 	done
 }

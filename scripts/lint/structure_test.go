@@ -73,7 +73,7 @@ func TestOnlyTheParserKnowsTheCommandLine(t *testing.T) {
 		case name == "context.WithValue" && file != "internal/sys/crashpoint/crashpoint.go": // which only tests use
 			t.Errorf("%s: a context is for cancellation; pass the value as an argument", file)
 		case name != "cli.App" && name != "cli.Context":
-		case file != "cmd/zodbrepl/parse.go":
+		case file != "cmd/zodbrepl/internal/app/parse.go":
 			t.Errorf("%s: %s belongs in parse.go", file, name)
 		case name == "cli.App":
 			parsers++
@@ -84,8 +84,9 @@ func TestOnlyTheParserKnowsTheCommandLine(t *testing.T) {
 
 // A result is full of foreign text: paths, host names, labels and the messages of servers.
 func TestCommandsEscapeWhatTheyPrint(t *testing.T) {
+	exempt := []string{"app/help.go", "supervise/supervise.go", "ui/screen.go"} // the screen escapes its rows
 	qualifiedNames(t, func(file, name string) {
-		ownText := file == "cmd/zodbrepl/help.go" || file == "cmd/zodbrepl/screen.go" // which escapes its rows
+		ownText := slices.Contains(exempt, strings.TrimPrefix(file, "cmd/zodbrepl/internal/"))
 		if name == "fmt.Fprintf" && strings.HasPrefix(file, "cmd/") && !ownText {
 			t.Errorf("%s: use plain.Fprintf, so that no argument can begin a line", file)
 		}
@@ -94,7 +95,8 @@ func TestCommandsEscapeWhatTheyPrint(t *testing.T) {
 
 // A container has another host name at each start. Only the network cares about it.
 func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
-	allowed := []string{"internal/sys/nodename/nodename.go", "cmd/zodbrepl/internal/web/web.go", "transport/ssh/config.go"}
+	allowed := []string{"internal/sys/nodename/nodename.go", "cmd/zodbrepl/internal/web/web.go",
+		"transport/ssh/config.go"}
 	qualifiedNames(t, func(file, name string) {
 		if name == "os.Hostname" && !strings.HasPrefix(file, "scripts/") && !slices.Contains(allowed, file) {
 			t.Errorf("%s: use nodename.Get", file)
@@ -106,7 +108,7 @@ func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
 func TestNoCommandParsesAnAddressAgain(t *testing.T) {
 	entries := map[string]int{
 		"database.go": 3, "diff.go": 1, "handover.go": 2, "repozo.go": 1, // options; the stored offer of a handover
-		"config_check.go": 2, "config_usable.go": 1, "init_places.go": 3, // values that are checked or composed
+		"config_check.go": 2, "config_usable.go": 1, "places.go": 3, // values that are checked or composed
 		"advice.go": 1, "advice_draft.go": 1, "findings.go": 1, // in errors
 		"preflight.go": 1, "recover.go": 1, // names that a package returns
 	}
@@ -117,4 +119,14 @@ func TestNoCommandParsesAnAddressAgain(t *testing.T) {
 		}
 	})
 	require.Equal(t, entries, found, "pass the site.Address that the database has")
+}
+
+// Hint.Told stores facts beside the warnings that were given. Only hintfacts knows their keys and their encoding.
+func TestFactsInAHintAreReadThroughAccessors(t *testing.T) {
+	productNodes(t, func(at token.Position, index *ast.IndexExpr) {
+		dir := filepath.Dir(strings.TrimPrefix(at.Filename, "../../"))
+		if lastName(index.X) == "Told" && dir != "incremental/hints" && dir != "internal/repo/hintfacts" {
+			t.Errorf("%s: add an accessor to internal/repo/hintfacts", at)
+		}
+	})
 }
