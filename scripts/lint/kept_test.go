@@ -43,7 +43,7 @@ var productFiles = sync.OnceValues(func() (files []*ast.File, err error) {
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 			return err
 		}
-		file, err := parser.ParseFile(productPositions, path, nil, parser.SkipObjectResolution)
+		file, err := parser.ParseFile(productPositions, path, nil, parser.SkipObjectResolution|parser.ParseComments)
 		files = append(files, file)
 		return err
 	})
@@ -70,8 +70,8 @@ func productCalls(t *testing.T, visit func(at string, call *ast.CallExpr)) {
 	productNodes(t, func(at token.Position, call *ast.CallExpr) { visit(at.String(), call) })
 }
 
-// Whoever owns a directory decides what its names lead to; internal/sys/durable checks this. So no other package opens a
-// file for writing, or changes names, by a path.
+// Whoever owns a directory decides what its names lead to; internal/sys/durable checks this. So no other package opens
+// a file for writing, or changes names, by a path.
 func TestOnlyDurableWritesByPath(t *testing.T) {
 	writes := regexp.MustCompile(
 		`^os\.(OpenFile|Create|WriteFile|Rename|Remove|Chown|Chmod|Truncate|Link|Symlink|Mkdir)$`)
