@@ -36,7 +36,7 @@ func main() {
 
 // categories are the first words of the facts. A category without a fact means that its source was not understood.
 const categories = "arguments command cron environment exit hook json keepalived log metric ocf option route " +
-	"setting unit"
+	"setting unit url"
 
 // extractor collects the facts of one checkout.
 type extractor struct {
@@ -66,7 +66,7 @@ func extract(ctx context.Context, tree, binary string, known facts) (facts, erro
 	}
 	// In this order: settings and site use facts of the steps before them.
 	err = errors.Join(e.source(), e.schemas(), e.pages(), e.units(), e.cron(), e.keepalived(), e.agent(ctx),
-		e.commands(ctx), e.settings(ctx), e.site(ctx), e.keepalivedWithoutDatabase(ctx))
+		e.commands(ctx), e.settings(ctx), e.urls(ctx), e.site(ctx), e.keepalivedWithoutDatabase(ctx))
 	e.aliases(ctx, known)
 	for category := range strings.FieldsSeq(categories) {
 		if !strings.Contains("\n"+e.String(), "\n"+category+" ") {

@@ -9,7 +9,7 @@ import (
 
 var (
 	notProduct = regexp.MustCompile(`^(scripts|fixtures)$|(^|/)(\.[^/]+|testdata|testkit|\w+test)$`)
-	getenv     = regexp.MustCompile(`os\.(?:Getenv|LookupEnv)\("(ZODBREPL_\w+|NO_COLOR|TERM)"\)`)
+	getenv     = regexp.MustCompile(`os\.(?:Getenv|LookupEnv)\("(ZODBREPL_\w+|NO_COLOR|TERM|XDG_STATE_HOME)"\)`)
 	route      = regexp.MustCompile(`"GET (/[a-z/-]*)(?:\{\$\})?"`)
 )
 

@@ -47,8 +47,12 @@ func broken(released, today facts) (all []string) {
 	return all
 }
 
-// notYetIn has the categories that a release did not have.
-var notYetIn = map[string][]string{"aa0274d": {"environment", "log", "metric", "setting"}}
+// notYetIn has the categories that the record of a release does not have.
+var notYetIn = map[string][]string{
+	"aa0274d": {"environment", "log", "metric", "setting", "url"},
+	"10db72c": {"url"},
+	"bc64689": {"url"},
+}
 
 func TestTheInterfaceOfEveryReleaseIsKept(t *testing.T) {
 	dirs, err := os.ReadDir(filepath.Join(root, "fixtures/released"))
