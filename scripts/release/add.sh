@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Adds a release to the guard: fixtures/released/<commit> gets data that the commit's binary wrote, its interface and
-# its Go API. Commit the directory, and never make it again.
+# Adds a release to the guard: fixtures/released/<commit> gets data that the commit's binary wrote, its interface,
+# its Go API and its version. Commit the directory, and never make it again.
 #
 # Usage: scripts/release/add.sh COMMIT        (or: make release-guard RELEASE=COMMIT)
 set -euo pipefail
@@ -28,16 +28,18 @@ partial=
 trap 'rm -rf "$work" ${partial:+"$partial"}' EXIT
 mkdir "$work/tree"
 git archive "$commit" | tar -x -C "$work/tree"
+version=$("$work/tree/scripts/version.sh")
 go build -C "$work/tree" -buildvcs=false -tags urfave_cli_no_docs \
-	-ldflags "-s -w -X main.version=$release -X main.commit=$commit" -o "$work/zodbrepl" ./cmd/zodbrepl
+	-ldflags "-s -w -X main.version=$version -X main.commit=$commit" -o "$work/zodbrepl" ./cmd/zodbrepl
 
 go run ./scripts/release/sample "$work/zodbrepl" "$work/$release"
 go run ./scripts/release/surface "$work/tree" "$work/zodbrepl" >"$work/$release/interface.txt"
 go run ./scripts/release/surface/flatapi "$work/tree" "$work/$release/api.export"
+echo "$version" >"$work/$release/version"
 
 # The temporary directory may be on another file system, and only a rename is atomic.
 mkdir -p fixtures/released
 partial=$(mktemp -d fixtures/.release.XXXXXX)
 cp -R "$work/$release" "$partial"
 mv "$partial/$release" fixtures/released/
-echo "added $target; next: git add $target"
+echo "added $target; next: git add $target, and raise the version in cmd/zodbrepl/version.go above $version"

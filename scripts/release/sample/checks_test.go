@@ -36,6 +36,22 @@ var checks = map[string]check{
 	"encrypted-bucket":    {encryptedBucket.read, encryptedBucket.resume},
 	"encrypted-directory": {encryptedDirectory.read, encryptedDirectory.resume},
 
+	"patches":                  {plainDirectory.readPatches, plainDirectory.resumePatches},
+	"patches-encrypted":        {encryptedDirectory.readPatches, encryptedDirectory.resumePatches},
+	"patches-encrypted-bucket": {encryptedBucket.readPatches, encryptedBucket.resumePatches},
+
+	"audit":               {resume: onlyInPlace(resumeAudit)},
+	"audit-chain-ends":    {resume: onlyInPlace(resumeChainEnds)},
+	"audit-changed-entry": {resume: onlyInPlace(resumeChangedEntry)},
+	"audit-lost-chain":    {resume: onlyInPlace(resumeLostChain)},
+	"copies":              {resume: onlyInPlace(resumeCopies)},
+
+	"damaged-standby":    {resume: onlyInPlace(resumeDamagedStandby)},
+	"damaged-target":     {resume: onlyInPlace(resumeDamagedTarget)},
+	"damaged-repozo":     {resume: onlyInPlace(resumeDamagedRepozo)},
+	"emptied-target":     {resume: onlyInPlace(resumeEmptiedTarget)},
+	"emptied-repository": {resume: onlyInPlace(resumeEmptiedRepository)},
+
 	"first-gzip":           {readFirstChains, resumeFirstChains},
 	"first-zstd":           {readFirstChains, resumeFirstChains},
 	"first-none":           {readFirstChains, resumeFirstWithoutBackup},
@@ -54,6 +70,16 @@ var checks = map[string]check{
 	"first-withdrawn":      {readFirstOffered, resumeFirstWithdrawn},
 	"first-offer":          {readFirstOffered, resumeFirstOffer},
 	"first-rejoin":         {readFirstRejoin, resumeFirstRejoin},
+}
+
+// onlyInPlace skips a check after a move.
+func onlyInPlace(resume func(*site)) func(*site) {
+	return func(s *site) {
+		if !s.inPlace {
+			s.t.Skip("the records of this scenario belong to a host and its paths")
+		}
+		resume(s)
+	}
 }
 
 func readChains(s *site) {

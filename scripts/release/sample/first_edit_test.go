@@ -15,10 +15,6 @@ import (
 
 func (p *process) output() string { return p.stdout.String() + p.stderr.String() }
 
-func (s *site) write(name string, content []byte) {
-	require.NoError(s.t, os.WriteFile(s.path(name), content, 0o644))
-}
-
 func (s *site) rename(from, to string) { require.NoError(s.t, os.Rename(s.path(from), s.path(to))) }
 
 // edit changes the members of a JSON file.
@@ -33,12 +29,6 @@ func (s *site) edit(name string, change func(members map[string]any)) {
 func (s *site) members(name string) (members map[string]any) {
 	require.NoError(s.t, json.Unmarshal(s.read(name), &members))
 	return members
-}
-
-func (s *site) flip(name string, at int) {
-	content := s.read(name)
-	content[at] ^= 1
-	s.write(name, content)
 }
 
 // restamp gives the increment of a manifest in share another stamp, there and in the state of bms2.

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/testing/testkit"
 )
 
 // The samples of the first release, with what may happen to them before or during an upgrade.
@@ -45,6 +47,7 @@ func TestTroubleWithTheFilesOfTheFirstRelease(t *testing.T) {
 	needNamespaces(t)
 	for _, c := range troubles {
 		t.Run(c.name, func(t *testing.T) {
+			testkit.OneIn(t, olderOneIn)
 			t.Parallel()
 			c.test(openSample(t, filepath.Join(released, "aa0274d", sampleDir), c.sample, true))
 		})

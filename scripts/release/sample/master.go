@@ -4,6 +4,7 @@ import (
 	"bytes"
 	endian "encoding/binary"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,10 +28,12 @@ type files struct {
 	Blobs  map[string]string `json:"blobs"`
 }
 
-// Each commit writes both objects, so a pack keeps the last transaction alone.
+// Each commit writes the root, the page and the blob, so a pack keeps the last transaction alone.
 const (
+	rootOID filestorage.OID = 0 // a drill fails without it
 	pageOID filestorage.OID = 1
 	blobOID filestorage.OID = 2
+	bulkOID filestorage.OID = 3 // only commitBulk writes it
 
 	revisionsDir = "/blobs/0x00/0x00/0x00/0x00/0x00/0x00/0x00/0x02/"
 	blobRecord   = "\x80\x03cZODB.blob\nBlob\nq\x00.\x80\x03N."
@@ -78,6 +81,7 @@ func (s *site) commit(host, label string, size int) moment {
 	tid := txn.TID().String()
 	txn.Store(pageOID, pageRecord(bytes.Repeat([]byte(tid), size/len(tid)+1)[:size]))
 	txn.Store(blobOID, []byte(blobRecord))
+	txn.Store(rootOID, pageRecord(nil))
 	s.mkdir(host + revisionsDir)
 	require.NoError(s.t, os.WriteFile(s.path(host+revisionsDir+blobName(tid)), []byte("blob of "+tid), 0o440))
 	require.NoError(s.t, txn.Vote())
@@ -86,6 +90,20 @@ func (s *site) commit(host, label string, size int) moment {
 	m := moment{tid, s.files(host)}
 	s.Moments[label] = append(s.Moments[label], m)
 	return m
+}
+
+// commitBulk commits an object that does not compress and that packs keep, so that a patch is much smaller than the
+// whole file.
+func (s *site) commitBulk(host string) {
+	state := make([]byte, 3<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(state) // it never fails
+	g := s.open(host)
+	defer g.Close()
+	txn := g.Begin("admin", "bulk", nil)
+	txn.Store(bulkOID, pageRecord(state))
+	require.NoError(s.t, txn.Vote())
+	_, err := txn.Finish()
+	require.NoError(s.t, err)
 }
 
 // pack packs the database of a host up to its last transaction.

@@ -10,10 +10,11 @@ import (
 	"zodbrepl/internal/testing/s3test"
 )
 
-// offSite is a target in a bucket, an encrypted one, or both. In the archive its files or objects are in offSiteDir.
+// offSite is a target that may be in a bucket, and may be encrypted. The archive has its files in offSiteDir.
 type offSite struct{ inBucket, encrypted bool }
 
 var (
+	plainDirectory     = offSite{}
 	plainBucket        = offSite{inBucket: true}
 	encryptedBucket    = offSite{inBucket: true, encrypted: true}
 	encryptedDirectory = offSite{encrypted: true}

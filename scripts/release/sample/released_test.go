@@ -26,6 +26,9 @@ const (
 	released = checkout + "/fixtures/released"
 )
 
+// The short tier runs every check of the newest release, and one in olderOneIn of those of the older releases.
+const olderOneIn = 3
+
 var binary string
 
 func TestMain(m *testing.M) { built.Main(m, checkout, &binary) }
@@ -44,6 +47,7 @@ func forEachRelease(t *testing.T, test func(t *testing.T, dir string)) {
 
 // forEachSample runs a subtest with a copy of each scenario that a release has, if pick finds a check for it.
 func forEachSample(t *testing.T, inPlace bool, pick func(check) func(*site)) {
+	newest := newestRelease(t)
 	forEachRelease(t, func(t *testing.T, dir string) {
 		archives, err := filepath.Glob(filepath.Join(dir, "*"+archiveExt))
 		require.NoError(t, err)
@@ -56,6 +60,9 @@ func forEachSample(t *testing.T, inPlace bool, pick func(check) func(*site)) {
 				continue
 			}
 			t.Run(name, func(t *testing.T) {
+				if filepath.Dir(dir) != newest {
+					testkit.OneIn(t, olderOneIn)
+				}
 				t.Parallel()
 				test(openSample(t, dir, name, inPlace))
 			})

@@ -11,11 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// decode runs a command with --json.
-func (s *site) decode(host, line string, result any) {
-	require.NoError(s.t, json.Unmarshal([]byte(s.run(host, line+" --json")), result), line)
-}
-
 // moments returns the moments with these labels.
 func (s *site) moments(labels ...string) (all []moment) {
 	for _, label := range labels {
@@ -176,6 +171,7 @@ type status struct {
 	LastDrill struct{ OK bool }            `json:"last_drill"`
 	LastRuns  []struct{ Operation string } `json:"last_runs"`
 	Findings  []recordedFinding            `json:"recorded_findings"`
+	LastPack  patchSize                    `json:"last_pack"`
 }
 
 type recordedFinding struct {

@@ -34,6 +34,22 @@ var scenarios = map[string]func(*site){
 	"bucket":              plainBucket.make,
 	"encrypted-bucket":    encryptedBucket.make,
 	"encrypted-directory": encryptedDirectory.make,
+
+	"patches":                  plainDirectory.makePatches,
+	"patches-encrypted":        encryptedDirectory.makePatches,
+	"patches-encrypted-bucket": encryptedBucket.makePatches,
+
+	"audit":               makeAudit,
+	"audit-chain-ends":    makeChainEnds,
+	"audit-changed-entry": makeChangedEntry,
+	"audit-lost-chain":    makeLostChain,
+	"copies":              makeCopies,
+
+	"damaged-standby":    makeDamagedStandby,
+	"damaged-target":     makeDamagedTarget,
+	"damaged-repozo":     makeDamagedRepozo,
+	"emptied-target":     makeEmptiedTarget,
+	"emptied-repository": makeEmptiedRepository,
 }
 
 // makeChains leaves three chains on the target, with a pack between them. The first one is pruned from the master's

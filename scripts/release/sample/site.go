@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"os"
@@ -42,6 +43,8 @@ type expected struct {
 	Moments map[string][]moment `json:"moments,omitempty"`
 	// Settings has the values in the configuration file.
 	Settings map[string][]string `json:"settings,omitempty"`
+	// Audits has the times that the master's status showed for each copy.
+	Audits []auditTimes `json:"audits,omitempty"`
 }
 
 // newSite makes an empty site, which must be alone in the directory parent.
@@ -92,6 +95,27 @@ func (s *site) read(name string) []byte {
 	content, err := os.ReadFile(s.path(name))
 	require.NoError(s.t, err)
 	return content
+}
+
+func (s *site) write(name string, content []byte) {
+	require.NoError(s.t, os.WriteFile(s.path(name), content, 0o644))
+}
+
+func (s *site) flip(name string, at int) {
+	content := s.read(name)
+	content[at] ^= 1
+	s.write(name, content)
+}
+
+// remove removes the files and directories that match the patterns. Each pattern must match.
+func (s *site) remove(patterns ...string) {
+	for _, pattern := range patterns {
+		names := s.glob(pattern)
+		require.NotEmpty(s.t, names, pattern)
+		for _, name := range names {
+			require.NoError(s.t, os.RemoveAll(s.path(name)))
+		}
+	}
 }
 
 func (s *site) glob(pattern string) []string {
@@ -162,6 +186,11 @@ func (s *site) wait(p *process, code int) *process {
 // run runs a command that must succeed, and returns its standard output.
 func (s *site) run(host, line string, more ...string) string {
 	return s.wait(s.start(host, line, more...), 0).stdout.String()
+}
+
+// decode runs a command with --json.
+func (s *site) decode(host, line string, result any) {
+	require.NoError(s.t, json.Unmarshal([]byte(s.run(host, line+" --json")), result), line)
 }
 
 // fail runs a command that must exit with that code, and returns its standard error.

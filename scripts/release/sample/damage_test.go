@@ -1,0 +1,104 @@
+package main
+
+import "github.com/stretchr/testify/require"
+
+// prune lets all but the newest increment of a repository expire. It returns the number of removed increments, and
+// the reasons for which chains stay. It runs on a host that has no hints and knows no other copy.
+func (s *site) prune(repository, options string) (removed int, reasons []string) {
+	var result struct {
+		Chains []struct {
+			Removed int `json:"removed_count"`
+			Reasons []string
+		} `json:"pruned_chains"`
+	}
+	s.decode("bms4", "prune --keep-last 1 -r "+repository+" "+options, &result)
+	for _, chain := range result.Chains {
+		removed += chain.Removed
+		reasons = append(reasons, chain.Reasons...)
+	}
+	return removed, reasons
+}
+
+// requireRetained requires that a report, and nothing else, makes prune retain expired chains for a kind of damage.
+func (s *site) requireRetained(repository, report, kind string) {
+	file := s.only(repository + report)
+	s.rename(file, "hidden")
+	removed, reasons := s.prune(repository, "--dry-run")
+	require.Positive(s.t, removed, "nothing expires without %s: %v", file, reasons)
+	s.rename("hidden", file)
+
+	removed, reasons = s.prune(repository, "")
+	require.Zero(s.t, removed, "prune has ignored %s", file)
+	require.Contains(s.t, reasons, "unrepaired "+kind)
+}
+
+// requirePruned requires that prune removes expired chains from each repository.
+func (s *site) requirePruned(repositories ...string) {
+	for _, repository := range repositories {
+		removed, reasons := s.prune(repository, "")
+		require.Positive(s.t, removed, "%s retains its expired chains: %v", repository, reasons)
+	}
+}
+
+func resumeDamagedStandby(s *site) {
+	s.rename("bms2", "away") // prune would find the findings beside its Data.fs
+	s.requireRetained("share", standbyReport, "damaged-objects")
+	s.requireRetained("bms1/repo", targetReport, "damaged-objects")
+	s.requireRetained("spare", forwardedFinding, "damaged-objects")
+	require.Regexp(s.t, "WARNING bms2:.*damaged-data", s.problems("--target share"))
+	s.rename("away", "bms2")
+
+	s.run("bms2", "repair -f bms2/Data.fs -r share")
+	s.run("bms2", "check-fs -f bms2/Data.fs")
+	s.watch("bms2", "share")
+	shipInTurn(s)
+	s.requirePruned("share", "bms1/repo", "spare")
+}
+
+func resumeDamagedTarget(s *site) {
+	s.requireRetained("bms1/repo", targetReport, "damaged-target")
+	s.requireRetained("spare", sourceReport, "damaged-elsewhere")
+	require.Contains(s.t, s.problems("--target share"), "CRITICAL "+siteRoot+"/share is damaged")
+
+	s.run("bms1", "repair -r share --from bms1/repo")
+	s.verify("share")
+	shipInTurn(s)
+	s.requirePruned("bms1/repo", "spare")
+}
+
+func resumeDamagedRepozo(s *site) {
+	s.requireRetained("bms1/repo", dataReport, "damaged-data")
+
+	s.flip("bms1/Data.fs", firstStatus)
+	s.run("bms1", "check-fs -f bms1/Data.fs")
+	s.requirePruned("bms1/repo")
+}
+
+func resumeEmptiedTarget(s *site) {
+	s.requireRetained("bms1/repo", emptiedReport, "damaged-target")
+	requireWarningLasts(s, emptiedTarget)
+
+	s.remove("bms1/repo/hints/*.healed") // as check advises
+	s.run("bms1", "ship -r bms1/repo --to share")
+	s.requireChains("share", 1, 2)
+	s.requirePruned("bms1/repo")
+}
+
+func resumeEmptiedRepository(s *site) {
+	s.requireRetained("bms1/repo", emptiedReport, "damaged-target")
+	s.requireRetained("share", sourceReport, "damaged-elsewhere")
+	requireWarningLasts(s, emptiedRepository)
+
+	s.remove("bms1/repo/hints/*.healed") // as check advises
+	s.audit("--ship share")
+	s.run("bms1", "ship -r bms1/repo --to share")
+	s.requirePruned("bms1/repo", "share")
+}
+
+// requireWarningLasts requires that check still warns after the next audit, and that prune still removes nothing.
+func requireWarningLasts(s *site, warning string) {
+	s.audit("--ship share")
+	require.Contains(s.t, s.problems("--target share"), warning)
+	removed, _ := s.prune("bms1/repo", "")
+	require.Zero(s.t, removed)
+}
