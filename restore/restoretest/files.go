@@ -68,10 +68,17 @@ func Tree(t require.TestingT, dir string) map[string]string {
 	return files
 }
 
-// Change rewrites the file at path with the result of f.
+// Change rewrites the file at path with the result of f. A read-only file, such as a stored blob, stays read-only.
 func Change(t require.TestingT, path string, f func([]byte) []byte) {
 	b, err := os.ReadFile(path)
 	require.NoError(t, err)
+	info, err := os.Stat(path)
+	require.NoError(t, err)
+
+	if mode := info.Mode(); mode&0o200 == 0 {
+		require.NoError(t, os.Chmod(path, mode|0o200))
+		defer func() { require.NoError(t, os.Chmod(path, mode)) }()
+	}
 	require.NoError(t, os.WriteFile(path, f(b), 0o644))
 }
 

@@ -49,6 +49,10 @@ func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
 func (s *site) read(name string) []byte { return restoretest.Read(s.t, s.path(name)) }
 
 func (s *site) write(name string, content []byte) {
+	if s.has(name) { // it may be read-only
+		restoretest.Change(s.t, s.path(name), func([]byte) []byte { return content })
+		return
+	}
 	require.NoError(s.t, os.MkdirAll(filepath.Dir(s.path(name)), 0o755))
 	require.NoError(s.t, os.WriteFile(s.path(name), content, 0o644))
 }
