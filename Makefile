@@ -79,6 +79,9 @@ $(CHECKS): export GOGC := 300
 GOTEST = $(GO) test -vet=off -exec '"$(CURDIR)/scripts/run-test.sh"'
 RACE   = env CGO_ENABLED=1 $(GOTEST) -race -short -timeout $(if $(FULL),90m,40m) $(GOTESTFLAGS)
 
+# These weigh memory or read the source, which is slow under the race detector. make test runs them, as does FULL=1.
+RACE_SKIP := TestManyBlobsAreNotHeldInMemory|TestEveryWrapperPassesTheAbilitiesOn
+
 # A process with the race detector sleeps for a second before it ends; tests start hundreds.
 race: export GORACE := atexit_sleep_ms=0
 
@@ -135,7 +138,7 @@ race: s3-server c-compiler ## the tests of concurrency (FULL=1: all, in small sc
 ifneq ($(FULL),)
 	$(RACE) -p 4 -skip 'TestASiteSurvives(Each|Two|AHarm)' ./...
 else
-	packages=$$(scripts/concurrent.sh packages); $(RACE) -p 4 $$packages
+	packages=$$(scripts/concurrent.sh packages); $(RACE) -p 4 -skip '$(RACE_SKIP)' $$packages
 	scripts/concurrent.sh tests | xargs -r -L 1 -P 3 $(RACE)
 endif
 

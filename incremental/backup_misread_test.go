@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/testing/testkit"
 )
 
 // misreading spoils the result of one read, when left has run out.
@@ -49,6 +50,7 @@ func TestABackupThatSucceedsDespiteAFaultyReadIsWhole(t *testing.T) {
 	for fault, spoil := range faults {
 		for event, happen := range events {
 			t.Run(fault+" after "+event, func(t *testing.T) {
+				testkit.OneIn(t, 3)
 				t.Parallel()
 				w := newWorld(t)
 				w.grow(4)

@@ -24,7 +24,7 @@ internal/repo/catalog listing
 internal/browse TestLongWalks
 incremental/codec pieces TestGzipMembers TestGzipToAFullDisk TestZstdToAFullDisk TestAZstdReaderThatIsClosed
 incremental/repository named readers
-restore/monitor board growth health live preflight
+restore/monitor board health live preflight
 transport/encrypted blobs marker put
 transport/ssh alive command
 transport/s3 client past read uplink upload

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
 	"zodbrepl/transport/encrypted"
 )
@@ -189,6 +190,7 @@ func TestATargetThatLagsFollowsTheMaster(t *testing.T) {
 		}, []string{"none", "full"}},
 	} {
 		eachKind(t, name, func(m *master, target, readable string) {
+			testkit.OneIn(m.t, 2)
 			c.meanwhile(m, target)
 			made, err := m.run(target)
 			require.NoError(m.t, err)

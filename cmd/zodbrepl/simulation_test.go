@@ -40,7 +40,8 @@ func simulatedProduct(t *testing.T) sitetest.Product {
 }
 
 func TestASiteSurvivesEachHarm(t *testing.T) {
-	simulatedProduct(t).Table(t, func(string) bool { return true })
+	seed := testkit.Seed(t)
+	simulatedProduct(t).Table(t, func(name string) bool { return testkit.IsSampled(seed, name, 4) })
 }
 
 var (

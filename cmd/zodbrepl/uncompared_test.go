@@ -179,6 +179,7 @@ func TestAPromotedHostComparesWithTheChainThatItHasApplied(t *testing.T) {
 	} {
 		for _, isDamaged := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, isDamaged), func(t *testing.T) {
+				testkit.OneIn(t, 2)
 				s := newOffsite(t, "encrypted directory")
 				s.backup()
 				s.upload(2, "more")

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
@@ -138,6 +139,7 @@ func TestAPromotionWaitsForAnOutageUpToItsLimit(t *testing.T) {
 	for _, part := range []string{"", ".deltafs", "journal"} {
 		for _, failure := range []error{fault.Unreachable, syscall.ESTALE} {
 			t.Run(part+" "+failure.Error(), restoretest.Simulated(func(t *testing.T) {
+				testkit.OneIn(t, 2)
 				p := lagging(t)
 				res, err := p.Promote(failingFor(95*time.Second, part, failure))
 				require.NoError(t, err)

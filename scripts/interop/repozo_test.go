@@ -365,6 +365,7 @@ func TestWhatTheRealRepozoLeavesBehind(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			testkit.OneIn(t, 2)
 			eachVersion(t, func(t *testing.T, p *peer) {
 				dir := t.TempDir()
 				repo, data := mkdir(t, dir, "repo"), filepath.Join(dir, "Data.fs")

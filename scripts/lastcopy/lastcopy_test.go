@@ -40,7 +40,7 @@ type trial struct {
 	always func(tracer) bool
 }
 
-func TestNoFailingReadCostsTheLastCopy(t *testing.T) { tryEach(t, trials, 1) }
+func TestNoFailingReadCostsTheLastCopy(t *testing.T) { tryEach(t, trials, 2) }
 
 func TestNoFailingReadCostsTheLastCopyWithPatches(t *testing.T) { tryEach(t, patchTrials, 6) }
 

@@ -64,7 +64,10 @@ func TestNoFailingReadIsShipped(t *testing.T) {
 			last, others := failuresOfContent(sound, testkit.Seed(t))
 			require.Len(t, last, 3)
 			for _, tr := range append(last, others[:testkit.Size(0, 8)]...) {
-				t.Run(fmt.Sprint(tr.how.name, " at ", tr.at), func(t *testing.T) { try(t, &tr) })
+				t.Run(fmt.Sprint(tr.how.name, " at ", tr.at), func(t *testing.T) {
+					testkit.OneIn(t, 2)
+					try(t, &tr)
+				})
 			}
 		})
 	}

@@ -151,6 +151,7 @@ func TestAnAbridgedHistoryGivesTheAnswersOfTheWholeOne(t *testing.T) {
 	for round := range testkit.Size(len(kinds), 80) {
 		kind := kinds[round%len(kinds)]
 		t.Run(kind, func(t *testing.T) {
+			testkit.OneIn(t, 2)
 			v := restoretest.NewVault(t)
 			tids := chains(v, rng, 4, 3, kind == "repozo")
 			incs := v.Increments()

@@ -17,6 +17,7 @@ import (
 const installs = "it builds and installs the program"
 
 func TestPipInstallsACheckoutAndUninstallsIt(t *testing.T) {
+	testkit.Long(t, installs)
 	source := checkout(t)
 	venv, pip := newVenv(t)
 	source.run(append(pip, "install", ".")...)

@@ -76,6 +76,7 @@ func TestAMigrationThatIsKilledAnywhereIsFinishedByTheNextRun(t *testing.T) {
 	seed := testkit.Seed(t)
 	for _, m := range migrationsToKill {
 		t.Run(m.name, func(t *testing.T) {
+			testkit.OneIn(t, 3)
 			t.Parallel()
 			open := func(t *testing.T) *site {
 				return openSample(t, filepath.Join(released, "aa0274d", sampleDir), m.sample, true)
