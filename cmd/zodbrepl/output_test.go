@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -34,8 +35,8 @@ func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 		{"check", check.String(), "  next: "},
 		{"promote", promoted.String(), "  next: "},
 		{"rejoin", rejoined.String(), "next: "},
-		{"a finding of status", ui.Screen{}.Text(render.FindingRows(found)), "next       "},
-		{"a condition of status", ui.Screen{}.Text(render.NodeRows(status, false, time.Time{})), "next       "},
+		{"a finding of status", ui.ScreenOf(io.Discard).Text(render.FindingRows(found)), "next       "},
+		{"a condition of status", ui.ScreenOf(io.Discard).Text(render.NodeRows(status, false, time.Time{})), "next       "},
 	} {
 		require.Contains(t, c.text, "\n"+c.label+"first '/a'$'\\n''OK'\n"+c.label+"second\n", c.name)
 	}

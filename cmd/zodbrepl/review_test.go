@@ -222,20 +222,40 @@ func isRefused(args []string, option string) bool {
 type printedCommand struct {
 	*app.Command
 	words     []string
-	line, all string // its alternative, and all that were printed
+	line, all string          // its alternative, and all that were printed
+	parsed    app.CommandLine // set by check
+}
+
+// value returns the value of an option by its long name, or "" if the command does not have the option.
+func (p printedCommand) value(name string) string {
+	for _, o := range p.parsed.Given {
+		if o.Name == name {
+			return cmp.Or(o.Values...)
+		}
+	}
+	return ""
+}
+
+// hasPath reports whether the command selects its database by a path that is no placeholder.
+func (p printedCommand) hasPath() bool {
+	return slices.ContainsFunc([]string{"data", "repository", "from"}, func(name string) bool {
+		return !slices.Contains([]string{"", "DATA.FS", "DIR", "REPOSITORY", "TARGET", "OTHER"}, p.value(name))
+	})
 }
 
 // check returns why the command does not work. runs are the options of the command line that has printed it.
 func (p printedCommand) check(runs []*app.Common, invalid error) error {
 	line := slices.Concat([]string{"zodbrepl", p.Name}, p.words)
-	if _, err := app.Parse(line, io.Discard, io.Discard); err != nil || invalid != nil { // it corrects one mistake
+	parsed, err := app.Parse(line, io.Discard, io.Discard)
+	if err != nil || invalid != nil { // it corrects one mistake
 		return err
 	}
-	d := app.NewDraft(p.Command, p.words)
+	p.parsed = parsed
+	hasConfig := slices.Contains(p.words, "--config") // the parser would also take it from the environment
 	switch {
-	case onAnotherHost.MatchString(p.line) && d.Has("config"):
+	case onAnotherHost.MatchString(p.line) && hasConfig:
 		return errors.New("another host gets the --config of this one")
-	case cmp.Or(d.Path("data"), d.Path("repository"), d.Path("from")) != "":
+	case p.hasPath():
 	case onAnotherHost.MatchString(p.line), onTheMaster.MatchString(p.line),
 		strings.Contains(p.all, "run that "+p.Name+" on the master,"):
 		return nil
@@ -253,28 +273,30 @@ func (p printedCommand) check(runs []*app.Common, invalid error) error {
 	if run.Storage != "" && len(all) > len(runs) {
 		return errors.New("it is for all databases")
 	}
-	return cmp.Or(p.checkPlaceholders(d, run), p.checkDatabase(d, c, run))
+	return cmp.Or(p.checkPlaceholders(run), p.checkDatabase(c, run))
 }
 
 // checkPlaceholders allows only those that are explained, and whose value the run does not have.
-func (p printedCommand) checkPlaceholders(d *app.Draft, run *app.Common) error {
+func (p printedCommand) checkPlaceholders(run *app.Common) error {
 	has := map[string]bool{"data": run.Data != "", "blobs": run.Blobs != "",
 		"repository": run.Repository != "" && !p.Use.Has(site.Ships|site.Promotes),
 		"from":       run.From != "" && run.Use.Has(site.Follows), p.OptionOf("targets"): len(run.DB.Targets) > 0}
-	for _, o := range d.Options {
-		switch value := cmp.Or(o.Value, o.Spelled); {
-		case !placeholder.MatchString(value):
-		case !strings.Contains(p.all, "for "+value+", give"):
-			return fmt.Errorf("nothing says what to give for %s", value)
-		case has[o.Name] && value != "EMPTY-DIR" && (value != "OTHER" || len(run.DB.Targets) > 0):
-			return fmt.Errorf("the run knows what %s stands for", value)
+	for _, o := range slices.Concat(p.parsed.Given, []app.GivenOption{{Values: p.parsed.Arguments}}) {
+		for _, value := range o.Values {
+			switch {
+			case !placeholder.MatchString(value):
+			case !strings.Contains(p.all, "for "+value+", give"):
+				return fmt.Errorf("nothing says what to give for %s", value)
+			case has[o.Name] && value != "EMPTY-DIR" && (value != "OTHER" || len(run.DB.Targets) > 0):
+				return fmt.Errorf("the run knows what %s stands for", value)
+			}
 		}
 	}
 	return nil
 }
 
 // checkDatabase compares the options of the command with those of the run.
-func (p printedCommand) checkDatabase(d *app.Draft, c, run *app.Common) error {
+func (p printedCommand) checkDatabase(c, run *app.Common) error {
 	switch {
 	case p.Is.Has(app.NeedsTarget) && len(c.DB.Targets) == 0:
 		return errors.New("it has no target")
@@ -283,7 +305,7 @@ func (p printedCommand) checkDatabase(d *app.Draft, c, run *app.Common) error {
 	case p.Use.Has(site.Repairs) && c.Data == "" && c.DB.OtherCopies(reviewLimit) == nil:
 		return errors.New("it knows no other copy")
 	case c.Storage != "" && run.Storage != "" && c.Storage != run.Storage,
-		c.Data != "" && run.Data != "" && !d.Has("data") && !site.IsSamePath(c.Data, run.Data):
+		c.Data != "" && run.Data != "" && p.value("data") == "" && !site.IsSamePath(c.Data, run.Data):
 		return errors.New("it is for another database")
 	}
 	for _, a := range c.DB.Addresses() {
@@ -293,7 +315,7 @@ func (p printedCommand) checkDatabase(d *app.Draft, c, run *app.Common) error {
 			return fmt.Errorf("%s has lost its key", a)
 		case a.IsBucket && !strings.Contains(a.String(), "?") && strings.Contains(own.String(), "?"):
 			return fmt.Errorf("%s has lost its options", a)
-		case isSource && p.Use.Has(site.Decrypts) && !d.Has("quick") && a.IsSealed():
+		case isSource && p.Use.Has(site.Decrypts) && p.value("quick") == "" && a.IsSealed():
 			return fmt.Errorf("the key of %s cannot decrypt", a)
 		}
 	}

@@ -43,7 +43,8 @@ func TestACommandDeclaresOnlySettingsThatExist(t *testing.T) {
 	for _, c := range app.AllCommands {
 		// Without the setting key, it would ship plain text.
 		require.Equal(t, c.IsConfigurable() && app.FindFlag(flagsOf(c), "key") != nil, c.OptionOf("key") != "", c.Name)
-		for name := range c.OptionBySetting {
+		for word := range strings.FieldsSeq(c.Settings) {
+			name, _, _ := strings.Cut(word, ":")
 			require.Contains(t, app.SettingNames(), name, c.Name)
 		}
 	}

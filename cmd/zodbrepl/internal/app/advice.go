@@ -92,24 +92,24 @@ func (a Advisor) Complete(suggested fault.Command) fault.Command {
 	if c == nil || c.OwnShortHelp != "" {
 		return suggested
 	}
-	d, k := NewDraft(c, suggested.Args()), a.Known()
+	d, k := newDraft(c, suggested.Args()), a.Known()
 	if len(c.Arguments) > 0 && !d.takes("path") { // they say what it works on
-		for i, o := range d.Options {
-			if o.Spelled == "DATA.FS" && k.Data != "" {
-				d.Options[i].Spelled = k.Data
-			} else if o.Spelled == o.address.String() {
-				d.Options[i].Spelled = spelledIn(k, o.address).String()
+		for i, o := range d.options {
+			if o.spelled == "DATA.FS" && k.Data != "" {
+				d.options[i].spelled = k.Data
+			} else if o.spelled == o.address.String() {
+				d.options[i].spelled = spelledIn(k, o.address).String()
 			}
 		}
 		return d.line()
 	}
 	s := k.For(c.Use)
-	data := d.Path("data")
-	hasPath := cmp.Or(data, d.Path("repository"), d.Path("from")) != "" || d.repairsRepository()
+	data := d.path("data")
+	hasPath := cmp.Or(data, d.path("repository"), d.path("from")) != "" || d.repairsRepository()
 	if data != "" && !site.IsSamePath(data, k.Data) { // of another database
 		s = site.Settings{}
 	}
-	replacesData := c.Is.Has(Recovers) && site.IsSamePath(d.Path("output"), k.Data) && a.Recovery == nil
+	replacesData := c.Is.Has(Recovers) && site.IsSamePath(d.path("output"), k.Data) && a.Recovery == nil
 	if c.Name == "rejoin" && s.From.Name == "" && len(s.Targets) == 1 && s.Targets[0].Local() != "" {
 		s.From = s.Targets[0] // the only directory that the hosts share
 	}
@@ -163,21 +163,21 @@ func (a Advisor) ifNew(create fault.Command) fault.Command {
 }
 
 // addAccess adds the key and the SSH command with which a command opens its repositories.
-func (a Advisor) addAccess(d *Draft, s site.Settings, isSelected bool) {
+func (a Advisor) addAccess(d *draft, s site.Settings, isSelected bool) {
 	source := s.Repository
 	if d.Use.Has(site.Follows) {
 		source = s.From
 	}
 	opened := d.addresses()
-	if d.Path("repository") == "" && d.Path("from") == "" {
+	if d.path("repository") == "" && d.path("from") == "" {
 		opened = append(opened, source)
 	}
 	switch refilled, _ := a.db.AsTargets(s.Repository); {
 	case d.Is.Has(NeedsTarget) && d.address("target").Is(s.Repository) && (refilled == nil || refilled[0].Key != ""):
 		d.add("key", site.NoKey) // the own repository is never encrypted
-	case d.Use.Has(site.Decrypts) && !d.Has("quick") && slices.ContainsFunc(opened, site.Address.IsSealed):
+	case d.Use.Has(site.Decrypts) && !d.has("quick") && slices.ContainsFunc(opened, site.Address.IsSealed):
 		d.add("key", "RECOVERY.KEY")
-	case d.Use.Has(site.Ships) && (!a.ships || a.areTargetsTyped && !d.Has(d.OptionOf("targets"))):
+	case d.Use.Has(site.Ships) && (!a.ships || a.areTargetsTyped && !d.has(d.OptionOf("targets"))):
 		// The key was not meant for the configured targets: none would send them plain text.
 	case isSelected || a.key == site.NoKey: // else the URLs have it
 		d.add("key", a.key)
@@ -189,8 +189,8 @@ func (a Advisor) addAccess(d *Draft, s site.Settings, isSelected bool) {
 
 // addOutput adds the options that say what a suggested recovery writes. Only a recovery passes on its output. After
 // any other command the output is a placeholder, so that no step names the live Data.fs by accident.
-func (a Advisor) addOutput(d *Draft) {
-	if d.Has("output") || d.Has("blobs") {
+func (a Advisor) addOutput(d *draft) {
+	if d.has("output") || d.has("blobs") {
 		return
 	}
 	r := cmp.Or(a.Recovery, &RecoveryAdvice{Output: "FILE"})
@@ -198,8 +198,8 @@ func (a Advisor) addOutput(d *Draft) {
 	d.add("blobs", r.Blobs)
 	d.add("at", r.At)
 	for _, name := range slices.Sorted(maps.Keys(r.Switches)) {
-		if r.Switches[name] && !d.Has(name) {
-			d.Options = append(d.Options, draftOption{Name: name, Spelled: "--" + name})
+		if r.Switches[name] && !d.has(name) {
+			d.options = append(d.options, draftOption{name: name, spelled: "--" + name})
 		}
 	}
 }

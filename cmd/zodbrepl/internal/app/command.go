@@ -42,7 +42,7 @@ type Command struct {
 	Run     func(context.Context, *Request) error
 
 	once            sync.Once
-	OptionBySetting map[string]string // see OptionOf
+	optionBySetting map[string]string // see OptionOf
 }
 
 // Trait is what sets a command apart. Shared code asks for a trait or a site.Use, never for the name of a command.

@@ -14,6 +14,6 @@
 // order. A job runs between its hooks, and its failure stops no other job. An error is printed once, with what was
 // left unchanged, and with a next step that an [Advisor] has completed for the database.
 //
-// Tests that need the real commands are in package main. [Draft], [Parse] and the look-ups of flags are exported so
-// that those tests can check every command and every printed next step.
+// Tests that need the real commands are in package main. They use [AllCommands], [Parse] and the look-ups of flags and
+// settings to check every command and every printed next step, and they change the variables that hold time limits.
 package app

@@ -138,9 +138,9 @@ func (c *Command) OptionOf(setting string) string {
 				all += " " + strings.ReplaceAll(t.settings, "*", c.Name)
 			}
 		}
-		c.OptionBySetting = pairsIn(all)
+		c.optionBySetting = pairsIn(all)
 	})
-	return c.OptionBySetting[setting]
+	return c.optionBySetting[setting]
 }
 
 // traitSettings are the settings that a command has by its traits. * is its name.
