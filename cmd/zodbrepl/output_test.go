@@ -31,12 +31,13 @@ func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 	var status monitor.Status
 	status.Data = "Data.fs"
 	status.Condition.Next = next
+	screen := ui.ScreenOf(io.Discard)
 	for _, c := range []struct{ name, text, label string }{
 		{"check", check.String(), "  next: "},
 		{"promote", promoted.String(), "  next: "},
 		{"rejoin", rejoined.String(), "next: "},
-		{"a finding of status", ui.ScreenOf(io.Discard).Text(render.FindingRows(found)), "next       "},
-		{"a condition of status", ui.ScreenOf(io.Discard).Text(render.NodeRows(status, false, time.Time{})), "next       "},
+		{"a finding of status", screen.Text(render.FindingRows(found)), "next       "},
+		{"a condition of status", screen.Text(render.NodeRows(status, false, time.Time{})), "next       "},
 	} {
 		require.Contains(t, c.text, "\n"+c.label+"first '/a'$'\\n''OK'\n"+c.label+"second\n", c.name)
 	}
