@@ -41,7 +41,9 @@ tests_of() {
 
 case ${1:-} in
 packages)
-	grep -rlE --include='*.go' --exclude='*_test.go' '^\s*go [a-zA-Z].*\(|"(golang.org/x/)?sync(/\w+)?"$' \
+	# The test servers run under the race detector in the tests that use them.
+	grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir=testing \
+		'^\s*go [a-zA-Z].*\(|"(golang.org/x/)?sync(/\w+)?"$' \
 		cmd filestorage incremental internal restore transport | sed 's,/[^/]*$,,' | sort -u |
 		grep -vxF "$(cut -d' ' -f1 <<<"$large")" | while read -r package; do
 		# A value that is only computed on first use is no reason.

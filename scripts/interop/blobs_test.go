@@ -174,7 +174,7 @@ func TestARecoveredPairIsOneForZODB(t *testing.T) {
 		}
 		slices.Sort(tids)
 		tids = slices.Compact(tids)
-		for i := range 12 {
+		for i := range testkit.Size(4, 12) {
 			out := filepath.Join(site, []string{"bushy", "lawn"}[i%2])
 			require.NoError(t, os.MkdirAll(filepath.Join(out, "blobs"), 0o755))
 			require.NoError(t, os.WriteFile(filepath.Join(out, "blobs", ".layout"), []byte(filepath.Base(out)), 0o644))

@@ -19,7 +19,8 @@ import (
 	"zodbrepl/restore/restoretest"
 )
 
-// Every command stays under 100 MiB on a host of many cores, where most is under way at once.
+// Every command stays under 100 MiB on a host of many cores, where most is under way at once. The short tier
+// measures the path from a backup to a recovery and a standby, and check-fs.
 func TestEveryCommandTakesLittleMemory(t *testing.T) {
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "Data.fs")
@@ -35,6 +36,9 @@ func TestEveryCommandTakesLittleMemory(t *testing.T) {
 		t.Run(codec, func(t *testing.T) { takeLittleMemory(t, data, codec) })
 	}
 	run(t, "check-fs", "-f", data, "--objects")
+	if testing.Short() {
+		return
+	}
 	run(t, "index", "-f", data)
 	repository := t.TempDir()
 	run(t, "backup", "--codec", "zstd", "-f", data, "-r", repository)
@@ -78,14 +82,18 @@ func takeLittleMemory(t *testing.T, data, codec string) {
 	run(t, "log", "-r", repository)
 	run(t, "verify", "-r", repository)
 	run(t, "recover", "-r", repository, "-o", filepath.Join(dir, "out.fs"))
-	site := []string{"recover", "-r", repository, "-o", filepath.Join(dir, "site.fs"), "--blobs",
-		filepath.Join(dir, "blobs")}
-	run(t, append(site, "--dry-run")...)
-	run(t, append(site, "--skip-missing-blobs")...)
 	run(t, "ship", "-r", repository, "--to", shipped)
 	standby := filepath.Join(dir, "standby.fs")
 	run(t, "watch", "--once", "--from", shipped, "--data", standby)
 	run(t, "status", "--data", standby)
+	if testing.Short() {
+		return
+	}
+
+	site := []string{"recover", "-r", repository, "-o", filepath.Join(dir, "site.fs"), "--blobs",
+		filepath.Join(dir, "blobs")}
+	run(t, append(site, "--dry-run")...)
+	run(t, append(site, "--skip-missing-blobs")...)
 	run(t, "diff", data, standby)
 	run(t, "verify", "-f", standby, "-r", shipped)
 	restoretest.Overwrite(t, standby, 1<<20, make([]byte, 30<<20))
