@@ -1,5 +1,5 @@
-// Package durable makes files and their names survive a crash of the host. When one of its functions returns without
-// an error, its effect is on disk.
+// Package durable makes files and their names survive a crash of the host. When [WriteFile], [Rename] or [Remove]
+// returns without an error, its effect is on disk. The caller syncs a file from [Create].
 //
 // A temporary file has a fixed name, the name with [TempSuffix]. So the next run finds the file that a crash left, and
 // overwrites or removes it.
