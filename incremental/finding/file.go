@@ -30,6 +30,7 @@ type document struct {
 	Format int `json:"format"`
 	Finding
 	Steps [][]string `json:"remedy_parts,omitempty"` // see fault.Step.Parts
+	Names []string   `json:"files,omitempty"`        // see Finding.Files
 }
 
 // directory holds findings, each in a file KIND.DEPTH.RANDOM.json; see Kind.ext for the exception.
@@ -142,7 +143,8 @@ func (f *file) read(ctx context.Context) error {
 			Remedy("repeat the examination that clears this kind of finding; the manual lists them under " +
 				"\"Findings\"")
 	}
-	f.Finding, f.next = doc.Finding, fault.FromParts(doc.Steps)
+	f.Finding = doc.Finding.WithFiles(doc.Names)
+	f.next = fault.FromParts(doc.Steps)
 	return nil
 }
 
@@ -163,7 +165,7 @@ func (d directory) write(ctx context.Context, found Finding, ext string) (file, 
 }
 
 func (f Finding) marshal() ([]byte, error) {
-	b, err := json.MarshalIndent(document{Format, f, f.next.Parts()}, "", "  ")
+	b, err := json.MarshalIndent(document{Format, f, f.next.Parts(), f.Files()}, "", "  ")
 	return append(b, '\n'), err
 }
 

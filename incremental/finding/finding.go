@@ -86,7 +86,8 @@ type Finding struct {
 	// It is 0 if packs may have removed them all. For AlteredData, a comparison must reach it to clear the finding.
 	TID filestorage.TID `json:"tid,omitzero"`
 
-	next fault.Step
+	next  fault.Step
+	files string // see WithFiles; a slice would make the type incomparable
 }
 
 // Master identifies the node that a finding in a repository is about: after a failover, another node may back up into

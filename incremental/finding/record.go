@@ -132,7 +132,8 @@ func (r *Record) Add(ctx context.Context, found Finding) error {
 	}
 	replaces := func(f file) bool { return f.Kind == found.Kind && f.Depth == found.Depth }
 	for _, f := range r.files {
-		if replaces(f) && f.in.place != nil && f.err == nil && f.Problem == found.Problem && f.TID == found.TID {
+		isSame := f.Problem == found.Problem && f.TID == found.TID && f.files == found.files
+		if replaces(f) && f.in.place != nil && f.err == nil && isSame {
 			return nil
 		}
 	}
