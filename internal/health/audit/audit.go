@@ -30,6 +30,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/internal/health/heal"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/crashpoint"
@@ -144,7 +145,7 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 		errors.Is(err, ErrUnused) {
 		return r.Result
 	}
-	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.reportPostponed(ctx), r.vanished, r.unlocked, r.uncompared,
+	r.Failure = cmp.Or(err, r.recordFindings(ctx), r.vanished, r.unlocked, r.uncompared,
 		r.handOver())
 	crashpoint.At(ctx, "turn taken")
 	rec := &r.record
@@ -156,6 +157,7 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 			rec.Since, rec.IsPartial = rec.Round.Began, rec.Round.IsPartial
 		}
 		rec.Round = auditstate.Round{}
+		damagereport.DropEmptied(ctx, r.Repository, r.of.ID())
 	}
 	r.Failure = cmp.Or(r.Failure, r.of.Write(ctx, r.depth, *rec))
 	if r.Healed > 0 && r.Failure == nil && r.damage() == nil { // two damaged copies must not wake each other

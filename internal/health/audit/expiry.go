@@ -37,10 +37,6 @@ var (
 // It reads those that c needs too, and returns why they must not go yet, or nil.
 func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objection error) {
 	r := s.newRun(ctx, c, auditstate.Present)
-	if r.hasForgottenChains(ctx) {
-		return fault.New(nil, "%s was empty, and only the targets have its earlier backups", r.Place).
-			Remedy("on the master, follow the step of %s", fault.Run("check"))
-	}
 	defer r.reportHealing(ctx)
 	last, err := r.readExpiring(ctx, e)
 	isNeeded := false
@@ -52,10 +48,6 @@ func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objection error) {
 	switch {
 	case isNeeded:
 		return r.damage()
-	case r.of.WasEmptied(ctx): // what it has now may lie below a mount point
-		return fault.New(nil, "%s was empty: it is not mounted, or has lost its backups", r.Place).
-			Remedy("if a file system belongs there, mount it, and ship; then clear this warning: rm %s",
-				fault.Quote(r.of.HealingsPath()))
 	case err != nil && (e.IsRetained || len(r.doubts) > 0):
 		return fault.New(nil, "%s cannot be examined: %s", r.Place, fault.Line(err)).
 			Remedy("correct that, then on the master: %s", ship)

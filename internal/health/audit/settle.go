@@ -82,7 +82,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 				r.problem = s.problems[0]
 			}
 			if r.vanished = r.unrestored(s); len(s.postponed) > 0 || r.awaitsRefill(ctx) {
-				r.record.Round.AwaitsChains, r.record.IsPostponed = true, r.depth == auditstate.Present
+				r.record.IsPostponed = r.depth == auditstate.Present
 			}
 			r.heir, r.unnoted = r.findHeir(s), r.noteChanges(ctx, s)
 			return s, nil

@@ -13,7 +13,6 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/internal/health/heal"
 )
 
@@ -66,16 +65,6 @@ func (r *run) hasForgottenChains(ctx context.Context) bool { return r.IsOwn && r
 // awaitsRefill is hasForgottenChains for a site with targets. Without any, no prune can add to the loss.
 func (r *run) awaitsRefill(ctx context.Context) bool {
 	return r.hasForgottenChains(ctx) && !r.isAlone()
-}
-
-// reportPostponed makes the prunes of all hosts wait for an emptied copy, until a whole round has restored it, or has
-// found the loss accepted.
-func (r *run) reportPostponed(ctx context.Context) error {
-	awaits := r.record.Round.AwaitsChains
-	if !awaits && !r.IsComplete {
-		return nil
-	}
-	return damagereport.ReportEmptied(ctx, r.Repository, r.Place, r.of.ID(), awaits)
 }
 
 // restoreChains puts back the entries of the vanished chains; the next survey misses their files. A chain that no copy

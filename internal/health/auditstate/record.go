@@ -60,8 +60,6 @@ type Round struct {
 	Cursor    string    `json:"cursor,omitempty"` // the last position that was examined
 	HasFault  bool      `json:"found_fault,omitempty"`
 	IsPartial bool      `json:"is_partial,omitempty"`
-	// AwaitsChains: the copy was emptied, and this round has not restored its older chains.
-	AwaitsChains bool `json:"awaits_chains,omitempty"`
 }
 
 // Healing is a day on which files of a copy were put back.

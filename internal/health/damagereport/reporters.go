@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"path"
 	"slices"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -56,17 +56,13 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
 }
 
-// ReportEmptied stores in a repository whether a target, or the repository itself, still lacks the chains that it had
-// before it was emptied. Its log does not show them. id names the writer and that copy in a file name.
-func ReportEmptied(ctx context.Context, repo backend.Dir, target backend.Source, id string, lacks bool) error {
-	r := report{Subject: subjectOf(target)}
-	if target.String() == repo.String() {
-		r.Subject = "the repository " + repo.String()
+// DropEmptied removes the report in which release 1.0 has recorded that a copy was emptied. A whole round of the audit
+// replaces it with a finding, or with none. id names that copy in a file name. A report that stays lapses.
+func DropEmptied(ctx context.Context, repo backend.Dir, id string) {
+	name := path.Join(findingsDir, id+reportExt)
+	if _, err := os.Lstat(repo.Path(name)); err == nil {
+		_ = repo.Remove(ctx, name)
 	}
-	if lacks {
-		r.Kind, r.Epoch = damagedTarget, hints.Own(ctx, repo).Log.Head.Epoch
-	}
-	return r.store(ctx, repo, path.Join(findingsDir, id+reportExt))
 }
 
 func subjectOf(target backend.Source) string { return "the target " + target.String() }
