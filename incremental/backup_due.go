@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
@@ -16,6 +14,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/zodb/patch"
 )
 
@@ -177,11 +176,11 @@ func (r *run) beginDue(ctx context.Context, last history.Record, with codec.Code
 // mustHaveRoom refuses a full that would fill the disk, which may be that of the server. The new full takes about as
 // much as the chain before it. One that is not compressed may share the blocks of Data.fs.
 func (r *run) mustHaveRoom(with codec.Codec) error {
-	var st unix.Statfs_t
-	if err := unix.Statfs(string(r.Repository), &st); err != nil || with == (codec.None{}) {
+	disk, err := diskspace.At(string(r.Repository))
+	if err != nil || with == (codec.None{}) {
 		return err
 	}
-	free, needed := int64(st.Bavail)*int64(st.Bsize), r.dir.Hint.Chain.Bytes+r.dir.Hint.Chain.Deltas
+	free, needed := disk.Free, r.dir.Hint.Chain.Bytes+r.dir.Hint.Chain.Deltas
 	if free > needed {
 		return nil
 	}

@@ -10,9 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -33,17 +32,16 @@ type Facts struct {
 func (d Dir) Facts(_ context.Context, name string) (Facts, error) {
 	f := Facts{Free: math.MaxInt64, Files: -1}
 	for _, dir := range []string{"", "blobs"} { // which may be on a disk of their own
-		var disk unix.Statfs_t
-		err := unix.Statfs(d.Path(dir), &disk)
+		disk, err := diskspace.At(d.Path(dir))
 		if dir != "" && errors.Is(err, fs.ErrNotExist) {
 			break
 		}
 		if err != nil {
 			return Facts{}, d.explain(err)
 		}
-		f.Free = min(f.Free, int64(disk.Bavail)*int64(disk.Bsize))
-		if disk.Files > 0 && (f.Files < 0 || int64(disk.Ffree) < f.Files) { // Btrfs makes inodes when it needs them
-			f.Files = int64(disk.Ffree)
+		f.Free = min(f.Free, disk.Free)
+		if disk.Files >= 0 && (f.Files < 0 || disk.Files < f.Files) {
+			f.Files = disk.Files
 		}
 	}
 	root, err := os.Stat(string(d))

@@ -23,6 +23,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/kernel"
 	"zodbrepl/internal/sys/lowimpact"
@@ -250,8 +251,10 @@ func (p *put) fetch(ctx context.Context, w wanted) *arrival {
 
 // hasRoom fails when less than Free is free.
 func (p *put) hasRoom() error {
-	var st unix.Statfs_t
-	if p.Free == 0 || unix.Fstatfs(int(p.temp.Fd()), &st) != nil || int64(st.Bavail)*int64(st.Bsize) >= p.Free {
+	if p.Free == 0 {
+		return nil
+	}
+	if disk, err := diskspace.At(p.temp.Name()); err != nil || disk.Free >= p.Free {
 		return nil
 	}
 	return fmt.Errorf("free space is below the %d MiB that are reserved for other files: %w", p.Free>>20,

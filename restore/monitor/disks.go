@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
@@ -18,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
@@ -54,8 +53,7 @@ func (s *Status) readDisks(ctx context.Context, dir string, examine func() error
 }
 
 func (d *disks) readInodes(dir string) {
-	var disk unix.Statfs_t
-	if unix.Statfs(dir, &disk) == nil && disk.Files > 0 && disk.Ffree < fewInodes { // Btrfs has no limit
+	if disk, err := diskspace.At(dir); err == nil && disk.Files >= 0 && disk.Files < fewInodes {
 		d.exhausted = append(d.exhausted, dir)
 	}
 }

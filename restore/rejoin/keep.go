@@ -8,10 +8,9 @@ import (
 	"io"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/diff"
@@ -106,10 +105,10 @@ func (r *rejoin) count(ctx context.Context) error {
 
 // space finds the free bytes that this user may use on the file system of Data.fs.
 func (r *rejoin) space() error {
-	var s unix.Statfs_t
-	if err := unix.Statfs(filepath.Dir(r.Data), &s); err != nil {
+	disk, err := diskspace.At(filepath.Dir(r.Data))
+	if err != nil {
 		return fmt.Errorf("checking the free space for %s: %w", r.Data, err)
 	}
-	r.res.Free = int64(s.Bavail) * int64(s.Bsize)
+	r.res.Free = disk.Free
 	return nil
 }

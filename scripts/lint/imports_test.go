@@ -56,7 +56,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/repo/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +
 		"internal/repo/hintfacts internal/sys/nodename internal/text/units"},
 	{"internal/streams", "internal/fault"},
-	{"internal/sys/durable", "internal/fault internal/streams internal/sys/kernel internal/text/units"},
+	{"internal/sys/durable", "internal/fault internal/streams internal/sys/diskspace internal/sys/kernel " +
+		"internal/text/units"},
 	{"internal/sys/lockfile", "incremental/history internal/sys/clock internal/sys/durable internal/sys/kernel " +
 		"internal/sys/nodename internal/sys/timeout internal/text/plain"},
 	{"internal/sys/lowimpact", "internal/sys/kernel"},
