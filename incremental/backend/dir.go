@@ -16,6 +16,7 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/kernel"
 	"zodbrepl/internal/sys/netfs"
@@ -96,6 +97,7 @@ func denied(e *fault.Error, cause error, usual string) error {
 
 // Open implements Source.
 func (d Dir) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	crashpoint.Reading(ctx, string(d), name)
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -116,6 +118,7 @@ func (d Dir) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 
 // OpenAt is Open for random access.
 func (d Dir) OpenAt(ctx context.Context, name string) (*os.File, error) {
+	crashpoint.Reading(ctx, string(d), name)
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // toEnd is the end of a download of all remaining bytes.
@@ -21,6 +22,7 @@ const toEnd = math.MaxInt64
 
 // Open implements backend.Source. The reader continues after a broken connection.
 func (b *Bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	crashpoint.Reading(ctx, b.String(), name)
 	d, err := b.download(ctx, name, 0, toEnd)
 	if err = b.mustHave(ctx, name, d, err); err != nil {
 		return nil, err

@@ -36,6 +36,21 @@ func hookOf(ctx context.Context) func(string) {
 	return hook
 }
 
+type readHookKey struct{}
+
+// WithReads returns a context that carries hook. Reading calls it in the goroutine that reads. Reads are not among the
+// points of [With]: a crash at a read leaves no state of its own, but another job may run there.
+func WithReads(ctx context.Context, hook func(place, name string)) context.Context {
+	return context.WithValue(ctx, readHookKey{}, hook)
+}
+
+// Reading calls the hook of [WithReads] before a file of a repository or target is opened.
+func Reading(ctx context.Context, place, name string) {
+	if hook, ok := ctx.Value(readHookKey{}).(func(place, name string)); ok {
+		hook(place, name)
+	}
+}
+
 // partSize is how much a test lets a large write do at once, in bytes.
 const partSize = 1 << 20
 

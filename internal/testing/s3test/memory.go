@@ -31,6 +31,8 @@ type Contents struct {
 	Objects   map[string]Object
 	Now       time.Time // the store's clock, which only the test moves
 	Intercept Interceptor
+	// Downloaded counts the bytes in the bodies of all successful answers, also of listings.
+	Downloaded int64
 
 	uploads []map[int][]byte // the parts by their numbers
 }
@@ -91,6 +93,7 @@ func (m *Memory) serve(w http.ResponseWriter, in *http.Request) {
 		if f.Status == 0 {
 			f.Status, f.Code = c.answer(answer, r, body)
 		}
+		c.Downloaded += int64(answer.Body.Len())
 	})
 	if f.Status != 0 {
 		answerError(w, f)
