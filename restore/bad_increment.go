@@ -21,8 +21,8 @@ func (r *recovery) without(inc repository.Increment) fault.Step {
 	case inc.Kind == history.Full && len(r.catalog.Chains) < 2:
 		return restore
 	case inc.Kind == history.Full:
-		return fault.Stepf("%s\notherwise give --at a time in another chain: %s", restore,
-			fault.Run("list", "-r", where))
+		return fault.Stepf("%s\notherwise run the command recover with --at and a time in another chain: %s",
+			restore, fault.Run("list", "-r", where))
 	case inc.Entry == nil: // as text: repozo takes none of the options that complete a command
 		return fault.Stepf("%s\notherwise recover the last state before the file, without the later transactions: "+
 			"zodbrepl repozo -R -r %s -D %s -o FILE",

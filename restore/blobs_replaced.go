@@ -1,12 +1,16 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"io/fs"
 	"iter"
 	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
@@ -88,8 +92,8 @@ func (r *recovery) replaced() iter.Seq2[blob.Blob, error] {
 	}
 }
 
-// moveReplaced moves the blobs that no record names any more to <directory>.replaced. A run that dies leaves the list,
-// so the next one moves the others.
+// moveReplaced moves the blobs that no record names any more to <directory>.replaced, or removes them if a pack has
+// given them up. A run that dies leaves the list, so the next one moves the others.
 func (r *recovery) moveReplaced(ctx context.Context) (err error) {
 	dir := r.Blobs.Directory
 	if dir == "" {
@@ -127,11 +131,63 @@ func (r *recovery) moveTo(ctx context.Context, dir string) error {
 		return err
 	}
 	defer from.Close()
+	obsolete := blob.Without(r.replaced(), r.named.All())
+	if r.removesBlobs {
+		if left, err := r.removePacked(ctx, from, obsolete); left == 0 || err != nil {
+			return err
+		}
+	}
+
 	to, err := r.makeBlobs(dir)
 	if err != nil {
 		return err
 	}
 	defer to.Close()
-	r.res.ReplacedBlobs, err = from.MoveTo(ctx, to, blob.Without(r.replaced(), r.named.All()))
+	r.res.ReplacedBlobs, err = from.MoveTo(ctx, to, obsolete)
 	return err
+}
+
+// removePacked removes obsolete blobs, and returns how many it has left because a kept Data.fs may refer to them.
+func (r *recovery) removePacked(ctx context.Context, tree *blob.Tree, obsolete iter.Seq2[blob.Blob, error]) (
+	left int, _ error,
+) {
+	kept := lastKept(r.Output)
+	for b, err := range obsolete {
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return left, err
+		}
+		if b.TID <= kept {
+			left++
+		} else if err := tree.Remove(b.ID); err != nil {
+			return left, err
+		}
+	}
+	return left, nil
+}
+
+// lastKept returns the last transaction of the files <output>[.<n>].replaced: 0 if there is no such file, and the
+// greatest tid if the end of one is unknown.
+func lastKept(output string) (last filestorage.TID) {
+	const unknown = ^filestorage.TID(0)
+	dir := filepath.Dir(output)
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return unknown
+	}
+
+	keptName := regexp.MustCompile(`^(\.\d+)?\.replaced$`)
+	for _, e := range entries {
+		suffix, isBeside := strings.CutPrefix(e.Name(), filepath.Base(output))
+		if !isBeside || !keptName.MatchString(suffix) {
+			continue
+		}
+		f, closer, err := filestorage.Open(filepath.Join(dir, e.Name()))
+		if err != nil {
+			return unknown
+		}
+		_, tid := endOfFile(f)
+		closer.Close()
+		last = max(last, cmp.Or(tid, unknown))
+	}
+	return last
 }

@@ -114,6 +114,7 @@ func TestTheBlobsOfAMomentAreRecoveredWithIt(t *testing.T) {
 					require.NoError(t, filestorage.MakeBlobDir(s.dir, layout))
 				}
 				named := make(map[blob.ID]bool)
+				last := len(tids)
 				for _, i := range []int{3, 0, 1, 2, 3, 2, 1} {
 					res, err := s.recover(at(tids[i]), func(o *restore.RecoverOptions) { o.Blobs.Link = link })
 					require.NoError(t, err)
@@ -121,13 +122,14 @@ func TestTheBlobsOfAMomentAreRecoveredWithIt(t *testing.T) {
 					now := restoretest.NamedBlobs(t, s.out)
 					require.EqualValues(t, len(now), res.Blobs)
 					require.NotZero(t, res.BlobBytes)
-					moved := 0
 					for _, id := range now {
 						delete(named, id)
 					}
-					for range named {
-						moved++
+					moved := len(named)
+					if i > last { // the pack has given them up, so they are removed
+						moved = 0
 					}
+					last = i
 					require.EqualValues(t, moved, res.ReplacedBlobs)
 					clear(named)
 					for _, id := range now {

@@ -28,8 +28,8 @@ func (r *recovery) damagedHeader(inc repository.Increment, damage error, before 
 	earlier := fault.Stepf("for the earlier chains: %s", fault.Run("list", "-r", r.Source))
 	good, isMarked := r.chain[0].GoodChain()
 	if before != 0 && !isMarked {
-		earlier = fault.Stepf("for the state before the damage, without the later transactions, recover with --at %s",
-			before)
+		earlier = fault.Stepf("for the state before the damage, without the later transactions, run the command "+
+			"recover with --at %s", before)
 	}
 	mend := salvage.Step(r.outputName())
 	if good.Number != 0 {

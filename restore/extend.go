@@ -58,6 +58,7 @@ func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 		return true, errors.Join(err, f.Truncate(old), f.Sync())
 	}
 	crashpoint.At(ctx, "extended")
+	r.sign(r.Output, ext)
 	r.took(ext)
 	r.res.Appended = ext.End - old
 	if err := filestorage.SaveIndex(r.Output+".index", index, ext.End); err != nil {

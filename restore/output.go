@@ -201,7 +201,7 @@ func (r *recovery) stream(ctx context.Context) error {
 //	            An old output that is to be kept has its second name
 //	unindexed   the same, the old output without its index
 //	renamed     the new output; its index perhaps as <output>.index.tmp only: FileStorage scans then
-//	extended    the extended output, with its older index
+//	extended    the extended output, with its older index and without its signature
 //	blob moved  the new output and its blobs; some of those that only the old output named, and their list
 //
 // A crash before "extended" leaves the earlier recovery followed by a part of the appended bytes, which were verified
@@ -216,6 +216,7 @@ func (r *recovery) file(ctx context.Context) (err error) {
 	if err := r.makeDirectories(); err != nil {
 		return err
 	}
+	r.hadLockFile = !isAbsent(r.Output + ".lock")
 	release, err := filestorage.HoldLock(r.Output)
 	if locked, ok := errors.AsType[*filestorage.LockedError](err); ok {
 		return fault.New(fault.Busy, "a server is running on %s", r.Output).Because(locked).
@@ -276,6 +277,12 @@ func (r *recovery) refuseOutput() error {
 			"if this Data.fs is no longer a standby, move the state file away")
 }
 
+// isAbsent reports whether a path is known not to exist.
+func isAbsent(path string) bool {
+	_, err := os.Lstat(path)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
 // isRepository reports whether a directory is that of a repository.
 func isRepository(src backend.Source, dir string) bool {
 	one, err1 := os.Stat(repository.DirectoryOf(src))
@@ -304,18 +311,22 @@ func (r *recovery) build(ctx context.Context) (err error) {
 	if err := out.Finish(index, ext.End); err != nil {
 		return r.unwritable(err)
 	}
-	doubt, err := r.mayReplace(ctx, r.Output+durable.TempSuffix)
+	built := r.Output + durable.TempSuffix
+	r.sign(built, ext)
+	old, err := r.mayReplace(ctx, built, index)
 	if err != nil {
 		return err
 	}
 	if err := r.bringBlobs(ctx); err != nil {
 		return err
 	}
+	// The list of an interrupted run may have blobs that no pack has given up.
+	r.removesBlobs = old.isSuperseded && isAbsent(r.blobList())
 	if err := r.listReplaced(ctx); err != nil {
 		return err
 	}
-	if doubt != "" {
-		if err := r.keepOld(doubt); err != nil {
+	if old.doubt != "" {
+		if err := r.keepOld(old.doubt); err != nil {
 			return err
 		}
 	}

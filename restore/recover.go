@@ -80,7 +80,8 @@ type RecoverResult struct {
 // Recover writes the Data.fs as of a moment, exact to the transaction, and returns its extent. Bytes are verified
 // while they are written; the output gets its name and its index only after all were verified. An existing output
 // that is a verified prefix of the result, such as an earlier recovery, is extended. Increments whose hashes the
-// output has are not read from the repository.
+// output has are not read from the repository. The unchanged result of an earlier recovery is replaced by a later
+// state of its history, also if no backup has the commits that a pack has removed since.
 //
 // The error is of kind Gap when the repository does not hold the moment, Corrupt when an increment is damaged, Busy
 // when a server holds the lock of the output, Refused when the output is a standby, and Diverged when it has committed
@@ -88,7 +89,8 @@ type RecoverResult struct {
 // after the output was written, if the backup was made of a damaged Data.fs.
 //
 // The blobs that the moment names are in the blob directory before the output names them. Only then those that the
-// output does not name any more are moved out. So the output has all its blobs at any time.
+// output does not name any more are moved out, or removed with such an earlier recovery. So the output has all its
+// blobs at any time.
 func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 	r := newRecovery(o, "")
 	err := r.run(ctx)
@@ -219,6 +221,9 @@ type recovery struct {
 	named  repository.BlobNames // by what was recovered
 	header error                // the first damaged one in what was recovered
 	res    RecoverResult
+
+	hadLockFile  bool // before this recovery, so a server may have opened the old output
+	removesBlobs bool // that only the old output named, instead of moving them: a pack has given them up
 
 	isCopied   bool  // the increments have passed verification
 	unverified error // why they are copied without it; see rescue

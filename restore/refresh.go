@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -92,28 +91,4 @@ func (r *recovery) mayBePrefix(old *filestorage.File) bool {
 		}
 		return isFromBeforePack
 	})
-}
-
-// subtractPacked removes from a surplus the transactions that the packs between the old output and the recovery point
-// have removed, if the repository lists their chain and knows of no damage. Reading that chain would cost what the
-// patches save, so the old output is kept instead.
-func (r *recovery) subtractPacked(ctx context.Context, s *surplus) error {
-	i := slices.IndexFunc(r.catalog.Chains, func(c repository.Chain) bool { return c.Stamp == r.reused.chain })
-	if i < 0 || r.reused.chain == r.res.Chain {
-		return nil
-	}
-	base, err := r.catalog.Whole(ctx, r.catalog.Chains[i])
-	record := finding.Open(ctx, "", r.Source)
-	if _, isDamaged := record.Get(finding.DamagedRepository); isDamaged || record.Err() != nil || err != nil ||
-		base.End() < r.reused.Position {
-		return err
-	}
-	s.isUnverified = true
-	packed := min(r.reused.LastTID, r.chain[0].Entry.Data.PackedTo)
-	s.tids = slices.DeleteFunc(s.tids, func(tid filestorage.TID) bool { return tid <= packed })
-	later := slices.DeleteFunc(slices.Clone(base.Increments), func(inc repository.Increment) bool {
-		return inc.End <= r.reused.Position
-	})
-	s.subtractChain(ctx, r.catalog.Repo, later) // the output may end inside one
-	return nil
 }

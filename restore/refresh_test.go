@@ -116,30 +116,39 @@ func TestARefreshTakesNoDamageFromTheCopy(t *testing.T) {
 	}
 }
 
-func TestARefreshKeepsPackedCommitsThatTheRepositoryHasLost(t *testing.T) {
-	s := newStaging(t)
-	first := s.opened[0]
-	for range 4 {
-		s.backUp(true)
+func TestARefreshAcrossPatchesKeepsNoCopy(t *testing.T) {
+	for _, isSigned := range []bool{true, false} {
+		s := newStaging(t)
+		if !isSigned {
+			unsign(t, s.output)
+		}
+		for night := range 3 {
+			for range 4 {
+				s.backUp(true)
+			}
+			if night == 0 && !isSigned { // it reads the old chain, too
+				require.NoError(t, s.refresh(restore.RecoverOptions{}))
+				s.news = nil
+			}
+			s.requireRefreshed(false)
+			require.NoFileExists(t, s.output+".replaced")
+		}
 	}
-	require.NoError(t, os.Remove(s.Repo.Path(first)))
-	require.ErrorIs(t, s.refresh(restore.RecoverOptions{}), fault.Diverged)
-	s.requireRefreshed(true)
 }
 
-func TestARefreshKeepsPackedCommitsWhoseBackupItHasNotRead(t *testing.T) {
-	for _, discard := range []bool{false, true} {
+func TestARefreshKeepsAnUnsignedCopyWhoseBackupIsLostOrDamaged(t *testing.T) {
+	for _, harm := range []func(path string){
+		func(path string) { require.NoError(t, os.Remove(path)) },
+		func(path string) { restoretest.Overwrite(t, path, 1000, []byte("damage")) },
+	} {
 		s := newStaging(t)
 		first, old := s.opened[0], restoretest.Read(t, s.output)
+		unsign(t, s.output)
 		for range 4 {
 			s.backUp(true)
 		}
-		restoretest.Overwrite(t, s.Repo.Path(first), 1000, []byte("damage"))
-		s.requireRefreshed(discard)
-		if kept := s.output + ".replaced"; discard {
-			require.NoFileExists(t, kept)
-		} else {
-			restoretest.RequireSame(t, old, restoretest.Read(t, kept))
-		}
+		harm(s.Repo.Path(first))
+		require.NoError(t, s.refresh(restore.RecoverOptions{}))
+		restoretest.RequireSame(t, old, restoretest.Read(t, s.output+".replaced"))
 	}
 }

@@ -18,45 +18,69 @@ import (
 	"zodbrepl/restore/node"
 )
 
+// replacement is what becomes of the old output. With the zero value it is dropped, and its obsolete blobs are kept.
+type replacement struct {
+	// doubt is why the old output may be the last copy of something, and is kept; "" if it is not.
+	doubt string
+	// isSuperseded: it is an unchanged recovery, and a pack has given up the commits and blobs that only it has.
+	isSuperseded bool
+}
+
 // mayReplace refuses to replace an output that has committed transactions of its own: neither the result nor a
-// verified increment of the repository has them. The result is complete under the name built. If damage leaves that
-// open, mayReplace returns why, and the old file is to be kept.
-func (r *recovery) mayReplace(ctx context.Context, built string) (doubt string, err error) {
-	if vacant, _ := isVacant(r.Output); r.Discard || r.IfMissing && vacant {
-		return "", nil
+// verified increment of the repository has them, and it is no earlier recovery that the result follows. The result is
+// complete under the name built, and index is its index.
+func (r *recovery) mayReplace(ctx context.Context, built string, index *filestorage.Index) (
+	none replacement, _ error,
+) {
+	if vacant, _ := isVacant(r.Output); r.IfMissing && vacant {
+		return none, nil
 	}
 	if fi, err := os.Stat(r.Output); errors.Is(err, fs.ErrNotExist) || err == nil && fi.Size() == 0 {
-		return "", nil
+		return none, nil
 	}
 	old, closer, err := filestorage.Open(r.Output)
+	if err != nil && r.Discard {
+		return none, nil
+	}
 	if err != nil {
-		return "", r.uncompared(err)
+		return none, r.uncompared(ctx, err)
 	}
 	defer closer.Close()
 	result, closer, err := filestorage.Open(built)
 	if err != nil {
-		return "", err
+		return none, err
 	}
 	defer closer.Close()
-	switch s, err := r.surplusOf(ctx, old, result); {
-	case ctx.Err() != nil:
-		return "", ctx.Err()
-	case err != nil:
-		return "", r.uncompared(err)
-	case len(s.tids) > 0:
-		return "", r.refuseSurplus(ctx, old, s)
-	case s.isUnverified:
-		return cmp.Or(s.doubt, doubtOfPacked), nil
-	default:
-		return s.doubt, nil
+
+	if isSigned(old) && r.follows(ctx, old, result, index) {
+		return replacement{isSuperseded: true}, nil
 	}
+	if r.Discard {
+		return none, ctx.Err()
+	}
+
+	s, err := r.surplusOf(ctx, old, result)
+	switch {
+	case ctx.Err() != nil:
+		return none, ctx.Err()
+	case err != nil:
+		return none, r.uncompared(ctx, err)
+	case len(s.tids) == 0:
+		return replacement{doubt: s.doubt}, nil
+	}
+
+	// This happens once only if the result is signed. Otherwise each pack would leave one more file.
+	if isSigned(result) && r.looksRecovered(old) && r.follows(ctx, old, result, index) {
+		return replacement{doubt: cmp.Or(s.doubt, doubtOfOrigin)}, nil
+	}
+	return none, r.refuseSurplus(ctx, old, s)
 }
 
-func (r *recovery) uncompared(err error) error {
+func (r *recovery) uncompared(ctx context.Context, err error) error {
 	return fault.New(nil, "output %s", r.Output).Because(err).Keeping("the output is unchanged").
 		Remedy("to keep this file, recover to another path, or rename it before you recover again: mv %s %s\n"+
-			"to overwrite it and lose its content, add --discard", fault.Quote(r.Output),
-			fault.Quote(unusedName(r.Output)))
+			"to overwrite it and lose its content: %s", fault.Quote(r.Output), fault.Quote(unusedName(r.Output)),
+			r.again(ctx, "--discard"))
 }
 
 // keepOld lets the output outlast its replacement.

@@ -21,14 +21,12 @@ type surplus struct {
 	doubt string
 	// unread is the failure to read an increment that may have some of the tids.
 	unread error
-	// isUnverified tells that tids were removed whose backups are listed, but were not read.
-	isUnverified bool
 }
 
 const (
 	doubtOfOutput = "it has damaged bytes, which may be from commits that no backup has"
 	doubtOfBackup = "its backup has damaged records, which may be intact in it"
-	doubtOfPacked = "a pack has removed some of its commits, and their backups were not read; --discard keeps no file"
+	doubtOfOrigin = "no backup has some of its commits: probably a pack has removed them, but they may be its own"
 )
 
 // surplusOf compares an old output with the verified result of the recovery, and then with the other increments.
@@ -47,11 +45,11 @@ func (r *recovery) surplusOf(ctx context.Context, old, result *filestorage.File)
 		return s, err
 	}
 	verified, err := result.Size()
-	if err == nil && r.reused.chain != "" { // the result is not from the repository alone
-		verified, err = 0, r.subtractPacked(ctx, &s)
-	}
 	if err != nil {
 		return s, err
+	}
+	if r.reused.chain != "" { // the result is not from the repository alone
+		verified = 0
 	}
 	for _, c := range slices.Backward(r.catalog.Chains) {
 		last := c.Last().Entry

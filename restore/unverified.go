@@ -60,8 +60,8 @@ func (r *recovery) rescue(ctx context.Context, damage error) error {
 		return damage
 	}
 	if vacant, _ := isVacant(r.Output); !vacant || !r.Unverified {
-		const last = "as a last resort, to get the stored bytes with their damage, recover to a new path with " +
-			"--unverified"
+		const last = "as a last resort, to get the stored bytes with their damage, give the command recover a new " +
+			"path and --unverified"
 		if fault.Next(damage) == "" {
 			return fault.New(nil, "").Because(damage).Remedy(last)
 		}

@@ -38,8 +38,9 @@ Everything is verified while it is written. The output is renamed into place,
 with its Data.fs.index, only after everything was verified; until then an
 existing file is unchanged. If that file has committed transactions that are
 in no verified backup, recover refuses and exits with code 5. If damage
-leaves that open, the file is kept as DATA.FS.replaced. Repositories of
-repozo can be recovered too.
+leaves that open, the file is kept as DATA.FS.replaced. The unchanged result
+of an earlier recovery gives up the transactions and blobs that a pack has
+removed since. Repositories of repozo can be recovered too.
 
 At a terminal, without --at, recover shows the last transactions and asks for
 the recovery point. It never asks that with --json, --dry-run or --stdout.

@@ -66,7 +66,8 @@ All differences from ZODB's repozo are on the safe side:
    free space for both. If the old FILE is a prefix of the new one, -R only
    appends to it. -R refuses a FILE that a server has open, that belongs to a
    standby, or that is a link, and one with transactions that are not backed
-   up, which zodbrepl recover --discard drops. It does not use files that the
+   up, which zodbrepl recover --discard drops. The unchanged result of an
+   earlier -R is replaced also after a pack. -R does not use files that the
    .dat does not list.
  - A DATE of another form is refused. Without -D the newest backup is used, even
    if its name is in the future because a clock was wrong.

@@ -76,6 +76,13 @@ func TestRepozoFailsWithOneAndChangesNothing(t *testing.T) {
 	}
 }
 
+func TestRepozoSuggestsNoOptionThatItDoesNotHave(t *testing.T) {
+	repo, data := fixturetest.Path(t, "repozo/plain"), filepath.Join(t.TempDir(), "Data.fs")
+	require.NoError(t, os.WriteFile(data, []byte("this is no Data.fs at all"), 0o644))
+	_, stderr := repozoRun(t, 1, "-R", "-r", repo, "-o", data)
+	require.Regexp(t, `lose its content: zodbrepl recover --discard .*-o `+data, stderr)
+}
+
 func TestRepozoRefusesAStandby(t *testing.T) {
 	dir := t.TempDir()
 	data, repo := filepath.Join(dir, "Data.fs"), filepath.Join(dir, "repo")

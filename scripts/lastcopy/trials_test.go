@@ -34,6 +34,8 @@ const (
 	recoverA  = "recover -r repo -o a/Data.fs --blobs a/blobs"
 	ifMissing = "ZODBREPL_DATA=$SITE/a/Data.fs ZODBREPL_BLOBS=$SITE/a/blobs ZODBREPL_REPOSITORY=$SITE/repo " +
 		"ZODBREPL_TARGETS=$SITE/share recover --if-missing"
+
+	recoverSpare = "recover -r repo -o b/Data.fs --blobs b/blobs"
 )
 
 var (
@@ -55,6 +57,19 @@ func (s *site) nextChain() commit {
 	s.pack("a")
 	c := s.commit("a")
 	s.run(backup)
+	return c
+}
+
+// beginSpare recovers b from the repository. It returns the last commit, which the next pack removes.
+func (s *site) beginSpare() commit {
+	s.store("a", 2)
+	return s.begin(backup, recoverSpare)
+}
+
+// onlyChain is nextChain, and removes the older chains.
+func (s *site) onlyChain() commit {
+	c := s.nextChain()
+	s.run("prune -r repo --keep-last 1")
 	return c
 }
 
@@ -168,6 +183,36 @@ var trials = map[string]func(s *site) trial{
 			}
 			return s.isAt("a", last)
 		}}
+	},
+	"recover drops an earlier recovery and its blobs after a pack": func(s *site) trial {
+		before := s.beginSpare()
+		after := s.onlyChain()
+		return trial{line: recoverSpare, isDone: func() bool { return !s.has("b/*.replaced") },
+			loss: func(code int) error { return s.reaches(code, after, before) }}
+	},
+	"recover meets an earlier recovery with a commit of its own": func(s *site) trial {
+		s.beginSpare()
+		own := s.store("b", 1) // the pack would explain its absence
+		s.onlyChain()
+		return trial{line: recoverSpare, code: 5, loss: func(int) error { return s.isAt("b", own) }}
+	},
+	"recover meets an earlier recovery with a commit that the master has lost": func(s *site) trial {
+		back := s.beginSpare()
+		s.store("a", 2)
+		lost := s.store("a", 2)
+		s.run(backup, recoverSpare)
+		s.write("a/Data.fs", back.file)
+		s.run(backup + " --replaced")
+		s.onlyChain()
+		return trial{line: recoverSpare, code: 5, loss: func(int) error { return s.isAt("b", lost) }}
+	},
+	"recover keeps a file that only looks like an earlier recovery": func(s *site) trial {
+		s.beginSpare()
+		own := s.store("b", 1)
+		s.run("index -f b/Data.fs")
+		require.NoError(s.t, os.RemoveAll(s.path("b/Data.fs.lock")))
+		s.onlyChain()
+		return trial{line: recoverSpare, loss: func(int) error { return s.keeps("b", own) }}
 	},
 	"recover keeps a file whose last commit is cut short": func(s *site) trial {
 		s.begin(backup)
