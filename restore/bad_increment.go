@@ -9,6 +9,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 )
 
 // without returns the step of a recovery that cannot read an increment.
@@ -42,7 +43,8 @@ func (r *recovery) blame(inc repository.Increment, err error) error {
 	e := fault.New(nil, "").Because(err).Keeping("the output is unchanged")
 	if errors.As(err, new(*filestorage.CorruptError)) || errors.Is(err, filestorage.ErrNotFileStorage) {
 		e.Kind, e.What = fault.Corrupt, fault.Path(r.Source, inc.File)
-		return backend.Damaged(r.Source.String(), e.Remedy("%s", r.without(inc)))
+		damage := extent.Mark(e.Remedy("%s", r.without(inc)), extent.Of(extent.Content, inc.File))
+		return backend.Damaged(r.Source.String(), damage)
 	}
 	if fault.NextStep(err) == inc.NextStep(r.Source.String()) {
 		e.Remedy("%s", r.without(inc))

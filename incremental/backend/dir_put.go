@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
@@ -126,10 +127,10 @@ func (d Dir) PutBlobs(ctx context.Context, blobs iter.Seq2[blob.Blob, error], fr
 
 // LostBlob returns the error for a blob that a repository lists as stored and does not have.
 func LostBlob(where fmt.Stringer, id blob.ID, err error) error {
-	return Damaged(where.String(),
-		fault.New(fault.Gap, "%s does not have the %s, although it was backed up", where, id).Because(err).
-			Remedy("%s\notherwise, if the blob directory still has it, back up and ship on the master: %s",
-				fault.FromCopy(where.String()), fault.Run("backup", "--full", "--blobs", "DIR")))
+	err = fault.New(fault.Gap, "%s does not have the %s, although it was backed up", where, id).Because(err).
+		Remedy("%s\notherwise, if the blob directory still has it, back up and ship on the master: %s",
+			fault.FromCopy(where.String()), fault.Run("backup", "--full", "--blobs", "DIR"))
+	return Damaged(where.String(), extent.MarkFile(err, blob.Store.Path(id.OID, id.TID)))
 }
 
 // Extend implements Place. A process that dies leaves the first at bytes at the point "cut"; a power failure may leave

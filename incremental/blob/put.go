@@ -22,6 +22,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
@@ -283,8 +284,9 @@ func (a *arrival) matches(listed Blob) error {
 	if a.Size == listed.Size && a.SHA256 == listed.SHA256 {
 		return nil
 	}
-	return &ContentError{fault.New(fault.Corrupt,
-		"the %s is damaged: it does not have the SHA-256 that was backed up", a.ID).Remedy("%s", bringAgain())}
+	err := fault.New(fault.Corrupt, "the %s is damaged: it does not have the SHA-256 that was backed up", a.ID).
+		Remedy("%s", bringAgain())
+	return &ContentError{extent.MarkFile(err, Store.Path(a.OID, a.TID))}
 }
 
 // ContentError is the error of a blob whose content is not the listed one. It is of the kind fault.Corrupt.

@@ -7,7 +7,8 @@
 //
 // Promises:
 //
-//   - A finding stays until an examination of the same kind, which is at least as deep, has found nothing.
+//   - A finding stays until an examination of the same kind, which is at least as deep, has found nothing. Damage in a
+//     repository also ends file by file, with the evidence of any examination: see Record.Revise.
 //   - An examination clears only the findings that were there when its Record was opened. So commands need no lock.
 //   - A finding is durable when Add returns. A crash leaves the old finding, the new one, or both.
 //   - A record that cannot be read has an error, and never counts as empty.

@@ -30,7 +30,7 @@ type document struct {
 	Format int `json:"format"`
 	Finding
 	Steps [][]string `json:"remedy_parts,omitempty"` // see fault.Step.Parts
-	Names []string   `json:"files,omitempty"`        // see Finding.Files
+	storedExtent
 }
 
 // directory holds findings, each in a file KIND.DEPTH.RANDOM.json; see Kind.ext for the exception.
@@ -143,7 +143,7 @@ func (f *file) read(ctx context.Context) error {
 			Remedy("repeat the examination that clears this kind of finding; the manual lists them under " +
 				"\"Findings\"")
 	}
-	f.Finding = doc.Finding.WithFiles(doc.Names)
+	f.Finding = doc.Finding.WithExtent(doc.extentAt(doc.Depth))
 	f.next = fault.FromParts(doc.Steps)
 	return nil
 }
@@ -165,7 +165,7 @@ func (d directory) write(ctx context.Context, found Finding, ext string) (file, 
 }
 
 func (f Finding) marshal() ([]byte, error) {
-	b, err := json.MarshalIndent(document{Format, f, f.next.Parts(), f.Files()}, "", "  ")
+	b, err := json.MarshalIndent(document{Format, f, f.next.Parts(), storedExtentOf(f.extent)}, "", "  ")
 	return append(b, '\n'), err
 }
 

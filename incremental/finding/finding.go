@@ -5,6 +5,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/health/triage"
 )
 
@@ -86,8 +87,8 @@ type Finding struct {
 	// It is 0 if packs may have removed them all. For AlteredData, a comparison must reach it to clear the finding.
 	TID filestorage.TID `json:"tid,omitzero"`
 
-	next  fault.Step
-	files string // see WithFiles; a slice would make the type incomparable
+	next   fault.Step
+	extent extent.Extent // see WithExtent
 }
 
 // Master identifies the node that a finding in a repository is about: after a failover, another node may back up into

@@ -103,7 +103,13 @@ func (r *Record) All() (all []Finding) {
 	slices.SortStableFunc(all, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(b.Depth, a.Depth), b.Found.Compare(a.Found))
 	})
-	return slices.CompactFunc(all, func(a, b Finding) bool { return a.Kind == b.Kind && a.Depth == b.Depth })
+	all = slices.CompactFunc(all, func(a, b Finding) bool { return a.Kind == b.Kind && a.Depth == b.Depth })
+	for i, f := range all {
+		if f.Kind == DamagedRepository {
+			all[i] = r.mergedDamage(f)
+		}
+	}
+	return all
 }
 
 // Get returns the deepest finding of a kind.
@@ -127,12 +133,10 @@ func (r *Record) Include(found ...Finding) {
 // its time. Add completes its work after a signal too: the finding would be lost.
 func (r *Record) Add(ctx context.Context, found Finding) error {
 	ctx = context.WithoutCancel(ctx)
-	if found.Problem = strings.ToValidUTF8(found.Problem, "\uFFFD"); len(found.Problem) > maxProblem {
-		found.Problem = strings.ToValidUTF8(found.Problem[:maxProblem], "") + "..."
-	}
+	found = found.bounded()
 	replaces := func(f file) bool { return f.Kind == found.Kind && f.Depth == found.Depth }
 	for _, f := range r.files {
-		isSame := f.Problem == found.Problem && f.TID == found.TID && f.files == found.files
+		isSame := f.Problem == found.Problem && f.TID == found.TID && f.extent == found.extent
 		if replaces(f) && f.in.place != nil && f.err == nil && isSame {
 			return nil
 		}
@@ -145,6 +149,14 @@ func (r *Record) Add(ctx context.Context, found Finding) error {
 	_ = r.remove(ctx, replaces) // All leaves out one that stays, and Clear removes it
 	r.files = append(r.files, added)
 	return nil
+}
+
+// bounded returns the finding with a problem that can be stored.
+func (f Finding) bounded() Finding {
+	if f.Problem = strings.ToValidUTF8(f.Problem, "\uFFFD"); len(f.Problem) > maxProblem {
+		f.Problem = strings.ToValidUTF8(f.Problem[:maxProblem], "") + "..."
+	}
+	return f
 }
 
 // here returns the finding with this host and time.
@@ -211,9 +223,13 @@ func (r *Record) Settle(ctx context.Context, log *slog.Logger, kind Kind, depth 
 	}
 }
 
-// Keep is Add, and logs a warning if that fails.
+// Keep is Add, and logs a warning if that fails. For a DamagedRepository it keeps the files that are recorded already.
 func (r *Record) Keep(ctx context.Context, log *slog.Logger, f Finding) {
-	if err := r.Add(ctx, f); err != nil {
+	add := r.Add
+	if f.Kind == DamagedRepository {
+		add = r.addDamage
+	}
+	if err := add(ctx, f); err != nil {
 		log.Warn("cannot record a finding, so check does not report it", "kind", f.Kind, "err", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 )
 
@@ -32,8 +33,9 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 	}
 	list := inc.Entry.Data.Blobs
 	bad := func(err error) error {
-		return backend.Damaged(src.String(), fault.New(fault.Corrupt, "%s", fault.Path(src, list.File)).Because(err).
-			Remedy("%s", lostListStep(src.String())))
+		err = fault.New(fault.Corrupt, "%s", fault.Path(src, list.File)).Because(err).
+			Remedy("%s", lostListStep(src.String()))
+		return backend.Damaged(src.String(), extent.MarkFile(err, list.File))
 	}
 	return func(yield func(blob.Blob, error) bool) {
 		streams.ChooseIntact(ctx, src, list.File, func(one streams.IntactSource) error {
@@ -43,7 +45,7 @@ func Blobs(ctx context.Context, src backend.Source, inc Increment) iter.Seq2[blo
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fault.New(fault.Gap, "the blob list %s is missing", fault.Path(src, list.File)).
 				Remedy("%s", lostListStep(src.String()))
-			err = backend.Damaged(src.String(), err)
+			err = backend.Damaged(src.String(), extent.MarkFile(err, list.File))
 		} else if err != nil {
 			err = fmt.Errorf("%s: %w", fault.Path(src, list.File), err)
 		}

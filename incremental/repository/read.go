@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 )
 
@@ -138,8 +139,8 @@ func (i Increment) open(ctx context.Context, src backend.Source) (io.ReadCloser,
 	stored, err := src.Open(ctx, i.File)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, backend.Damaged(src.String(),
-			fault.New(fault.Gap, "%s is missing", fault.Path(src, i.File)).Remedy("%s", i.NextStep(src.String())))
+		err = fault.New(fault.Gap, "%s is missing", fault.Path(src, i.File)).Remedy("%s", i.NextStep(src.String()))
+		return nil, backend.Damaged(src.String(), extent.MarkFile(err, i.File))
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", fault.Path(src, i.File), err)
 	}
@@ -165,7 +166,7 @@ func (i Increment) maxStored() int64 {
 func (i Increment) CorruptError(where string, err error) error {
 	err = fault.New(fault.Corrupt, "%s is damaged (positions %d to %d)", fault.Path(where, i.File), i.Start, i.End).
 		Because(err).Remedy("%s", i.NextStep(where))
-	return backend.Damaged(where, err)
+	return backend.Damaged(where, extent.MarkFile(err, i.File))
 }
 
 // slabsDecoded is the number of slabs by which the slower of the output and the md5 may lag.

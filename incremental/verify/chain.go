@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/health/heal"
 	"zodbrepl/internal/streams"
 )
@@ -128,7 +129,7 @@ func (j *judge) increment(ctx context.Context, r *visit) IncrementResult {
 	j.behind = j.behind[1:]
 	if r.err == nil && r.IsPatch() && j.damaged[r.Base()] {
 		r.err = r.CorruptError(j.repo.Source().String(), fmt.Errorf("its base, the chain %s, is damaged", r.Base()))
-		r.isLost = true
+		r.err, r.isLost = extent.Mark(r.err, extent.Extent{}), true // the damaged files of the base are known
 	}
 	j.damaged[j.stamp] = j.damaged[j.stamp] || r.isLost
 	err := r.err
@@ -137,6 +138,9 @@ func (j *judge) increment(ctx context.Context, r *visit) IncrementResult {
 	}
 	if err == nil && r.header != nil {
 		err = j.madeOfDamage(ctx, r)
+	}
+	if err != nil && r.err == nil { // the file has its hashes
+		err = extent.Mark(err, extent.Of(extent.Content, r.File))
 	}
 	if err != nil {
 		j.fail(r.File, err)

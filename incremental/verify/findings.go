@@ -2,7 +2,9 @@ package verify
 
 import (
 	"context"
+	"errors"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 
@@ -10,7 +12,9 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/extent"
 )
 
 // found has the first damage that a verification has found in each of its subjects.
@@ -22,8 +26,61 @@ type found struct {
 	compared    bool  // the blob directory was
 	// incomplete is true if a part of the repository has a fault or could not be read.
 	incomplete bool
+	hasUnread  bool // a file could not be read, or lies after a gap
+
+	files []string     // of the repository, that are lost or damaged
+	needs extent.Check // shows the damage of all of those
 
 	changes, noted auditstate.Changes // of entries: those that were found, and those that the repository knew of
+}
+
+// addFile notes the files that a fault in the repository is about. The fault of an increment may be that of its list
+// or of its base.
+func (f *found) addFile(name string, err error) {
+	if p, ok := errors.AsType[repository.Problem](err); ok && p.IsBlocked() {
+		f.hasUnread = true
+		return
+	}
+	files, ok := extent.In(err)
+	if !ok {
+		files = extent.Of(extent.CheckFor(err), name)
+	}
+	f.files, f.needs = append(f.files, files.Names()...), max(f.needs, files.Needs)
+	f.hasUnread = f.hasUnread || slices.ContainsFunc(files.Names(), isIndex)
+}
+
+// isIndex reports whether a file lists other files.
+func isIndex(name string) bool {
+	return path.Dir(name) == history.Dir || path.Ext(name) == ".blobs" || path.Ext(name) == layout.DatExt
+}
+
+// extent returns the damage that was found in the repository.
+func (v *verifier) extent() extent.Extent {
+	needs := v.found.needs
+	if isSealed(v.repo.Source()) {
+		needs = min(needs, extent.Header)
+	}
+	return extent.Of(needs, v.found.files...)
+}
+
+// recordDamage stores the damage of the repository. It replaces the files of earlier findings only if this run has
+// read the whole repository.
+func (v *verifier) recordDamage(ctx context.Context, record *finding.Record, depth finding.Depth, isCompleted bool) {
+	files := v.extent()
+	if !isCompleted {
+		files = files.Partial()
+	}
+	hasReadAll := isCompleted && !v.found.hasUnread && !v.turn.cut && !v.turn.continued && !isSealed(v.repo.Source())
+	left := func(f finding.Finding) extent.Extent {
+		if hasReadAll && f.Depth == depth {
+			return extent.Extent{}
+		}
+		return f.Extent()
+	}
+	found := finding.New(finding.DamagedRepository, depth, v.repo.Source().String(), v.found.repository)
+	if err := record.Revise(ctx, new(found.WithExtent(files)), left); err != nil {
+		v.Log.Warn("cannot record a finding, so check does not report it", "kind", found.Kind, "err", err)
+	}
 }
 
 // openFindings reads the record of findings before the verification begins. It returns nil if none is kept.
@@ -40,7 +97,7 @@ func (v *verifier) openFindings(ctx context.Context) *finding.Record {
 }
 
 // recordFindings adds the damage to the record, and clears what the verification has examined without finding any.
-func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
+func (v *verifier) recordFindings(ctx context.Context, record *finding.Record, isCompleted bool) {
 	if record == nil {
 		return
 	}
@@ -56,8 +113,10 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record) {
 			v.Log.Warn("cannot record which entries have changed, so other hosts do not see that", "err", err)
 		}
 	}
-	if v.found.repository != nil || v.readAllSince(record, finding.DamagedRepository) {
-		record.Settle(ctx, v.Log, finding.DamagedRepository, depth, v.repo.Source().String(), v.found.repository)
+	if v.found.repository != nil {
+		v.recordDamage(ctx, record, depth, isCompleted)
+	} else if v.readAllSince(record, finding.DamagedRepository) {
+		record.Settle(ctx, v.Log, finding.DamagedRepository, depth, v.repo.Source().String(), nil)
 	}
 	if v.found.repository != nil && v.MaxTime == 0 && v.writes() { // a round that has read a part proves nothing
 		h := hints.Read(ctx, v.Local, layout.VerifiedHint)

@@ -67,9 +67,12 @@ func (v *verifier) fail(name string, err error) {
 	if v.Faulty != nil {
 		v.Faulty(name)
 	}
-	isLost := fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen)
-	if v.found.incomplete = true; v.found.repository == nil && isLost {
-		v.found.repository = err
+	v.found.incomplete = true
+	if fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen) {
+		v.found.repository = cmp.Or(v.found.repository, err)
+		v.found.addFile(name, err)
+	} else {
+		v.found.hasUnread = true
 	}
 	v.note(err)
 }

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/health/heal"
 	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/sys/durable"
@@ -142,7 +143,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	defer func() { // damage stays known if the verification cannot be completed
 		v.found.incomplete = v.found.incomplete || !completed
 		v.found.compared = v.found.compared && (completed || v.found.blobSizes != nil)
-		v.recordFindings(ctx, record)
+		v.recordFindings(ctx, record, completed)
 	}()
 	if err := v.takeTurn(ctx, chains); err != nil {
 		return res, err
@@ -243,6 +244,9 @@ func Chains(ctx context.Context, repo *repository.Repository, chains []repositor
 	}
 	if err := v.blobs(ctx); err != nil {
 		return nil, err
+	}
+	if v.found.repository != nil {
+		return extent.Mark(v.first, v.extent()), nil
 	}
 	return v.first, nil
 }

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 )
 
@@ -137,7 +138,7 @@ func (e *exporter) putBlob(ctx context.Context, z *zexp, b *blobs, id blob.ID, c
 			return err
 		}
 		if i == 0 && e.Source != nil && !isElsewhere {
-			err = backend.Damaged(e.Source.String(), err)
+			err = backend.Damaged(e.Source.String(), extent.MarkFile(err, blob.Store.Path(one.OID, one.TID)))
 		}
 		first = cmp.Or(first, err)
 		z.cut(start)

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/node"
 )
@@ -77,8 +78,12 @@ func (r *retiredBlobs) reportNeeded(ctx context.Context, dir string, blobs int, 
 	r.logger.Warn("keeping blobs that the master's pack has removed: the repository may have no good copy",
 		"data", r.data, "blobs", blobs, "err", why, "next", next)
 	if errors.Is(why, fault.Corrupt) {
-		finding.Open(ctx, "", r.src).Keep(ctx, r.logger, finding.New(finding.DamagedRepository, finding.Thorough,
-			r.src.String(), fault.New(nil, "").Because(why).Remedy("%s", next)))
+		found := finding.New(finding.DamagedRepository, finding.Thorough, r.src.String(),
+			fault.New(nil, "").Because(why).Remedy("%s", next))
+		if files, ok := extent.In(why); ok {
+			found = found.WithExtent(files.Partial())
+		}
+		finding.Open(ctx, "", r.src).Keep(ctx, r.logger, found)
 	}
 }
 

@@ -27,12 +27,13 @@ var allowed = []struct{ from, to string }{
 		"incremental/repository restore"},
 	{"internal/fault", "internal/text/plain"},
 	{"internal/health/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
-		"incremental/hints incremental/history incremental/repository"},
+		"incremental/hints incremental/history incremental/journal incremental/repository"},
 	{"internal/health/auditstate", "incremental/backend incremental/finding incremental/history " +
 		"incremental/repository internal/fault internal/repo/dirlimit internal/sys/clock internal/sys/crashpoint " +
 		"internal/sys/durable internal/sys/nodename"},
 	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
 		"incremental/repository internal/fault internal/sys/nodename"},
+	{"internal/health/extent", "internal/fault"},
 	{"internal/health/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
 		"incremental/hints incremental/history incremental/repository"},
 	{"internal/health/triage", "internal/fault"},
@@ -40,8 +41,8 @@ var allowed = []struct{ from, to string }{
 		"internal/text/plain"},
 	{"internal/notify/hook", "internal/fault internal/sys/clock internal/text/plain internal/text/strictjson"},
 	{"internal/repo/catalog", "filestorage incremental/backend incremental/blob incremental/history " +
-		"incremental/journal incremental/repository internal/fault internal/repo/dirlimit internal/streams " +
-		"internal/sys/clock internal/sys/durable internal/zodb/patch internal/zodb/salvage"},
+		"incremental/journal incremental/repository internal/fault internal/health/extent internal/repo/dirlimit " +
+		"internal/streams internal/sys/clock internal/sys/durable internal/zodb/patch internal/zodb/salvage"},
 	{"internal/repo/continuity", "filestorage filestorage/objects incremental/backend incremental/hints " +
 		"incremental/history incremental/repository internal/fault internal/repo/catalog internal/repo/hintfacts " +
 		"internal/streams internal/zodb/revisions internal/zodb/salvage"},

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
@@ -176,9 +177,10 @@ func (k Expected) compare(ctx context.Context, src backend.Source, e fs.DirEntry
 		odd := backend.NotFile(src, blob.Store.Path(k.OID, k.TID), fi.Mode(), "regular file")
 		return fault.New(nil, "").Because(odd).Remedy("%s", k.restore(src))
 	case err == nil && k.size >= 0 && fi.Size() != k.size:
-		return backend.Damaged(src.String(), fault.New(fault.Corrupt, "%s has %d bytes, but its blob list records %d",
-			fault.Path(src, blob.Store.Path(k.OID, k.TID)), fi.Size(), k.size).
-			Remedy("%s", k.restore(src)))
+		name := blob.Store.Path(k.OID, k.TID)
+		err := fault.New(fault.Corrupt, "%s has %d bytes, but its blob list records %d", fault.Path(src, name),
+			fi.Size(), k.size).Remedy("%s", k.restore(src))
+		return backend.Damaged(src.String(), extent.Mark(err, extent.Of(extent.Size, name)))
 	case err == nil && layers.IsFrozen(fi):
 		f, err := src.Open(ctx, blob.Store.Path(k.OID, k.TID))
 		if err == nil {

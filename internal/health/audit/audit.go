@@ -26,6 +26,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -88,6 +89,7 @@ type run struct {
 	Site
 	Copy
 	Result
+	recheck
 	of     auditstate.Of
 	depth  auditstate.Depth
 	record auditstate.Record
@@ -136,6 +138,7 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 	defer lock.Close()
 	r.record = r.of.Read(ctx, r.depth)
 	if err = r.mustBeMounted(ctx); err == nil {
+		r.findings = finding.Open(ctx, "", r.Place)
 		if err = turn(ctx); heal.IsLost(err) { // a prune has removed a list that was being read
 			err = turn(ctx)
 		}

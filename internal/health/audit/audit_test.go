@@ -26,6 +26,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/audit"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/readtest"
@@ -124,14 +125,15 @@ func TestARoundClearsNoFindingThatItCannotDisprove(t *testing.T) {
 	s.Copies = nil
 	s.harm(s.first(s.target, "^blobs/../"), "changed")
 	require.Error(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage)
-	require.NoError(t, s.nextDay(s.target).Damage)
+	require.Error(t, s.nextDay(s.target).Damage)
 	require.Len(t, s.findings(s.target), 1)
 	s.Copies = []audit.Copy{s.own}
 	require.Equal(t, 1, s.Read(t.Context(), s.target, audit.Budget{}).Healed)
 	require.Empty(t, s.findings(s.target))
 
-	require.NoError(t, finding.Open(t.Context(), "", s.Shipped).Add(t.Context(),
-		finding.New(finding.DamagedRepository, finding.Thorough, "", errors.New("a wrong end hash"))))
+	found := finding.New(finding.DamagedRepository, finding.Thorough, "", errors.New("a wrong end hash")).
+		WithExtent(extent.Of(extent.Content, filepath.Base(s.first(s.target, "deltafsz$"))))
+	require.NoError(t, finding.Open(t.Context(), "", s.Shipped).Add(t.Context(), found))
 	require.True(t, s.Read(t.Context(), s.target, audit.Budget{}).IsComplete)
 	require.Len(t, s.findings(s.target), 1)
 }

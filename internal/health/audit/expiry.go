@@ -121,23 +121,13 @@ func (r *run) needsAny(ctx context.Context, s *survey, e Expiry) (bool, error) {
 	return false, nil
 }
 
-// recordDamage stores new damage as a round of Read does, so that the next one can clear it.
+// recordDamage updates the findings with the files that were read.
 func (r *run) recordDamage(ctx context.Context) {
-	if r.damage() == nil {
-		return
+	r.findings, r.depth = finding.Open(ctx, "", r.Place), auditstate.Intact
+	if _, isKnown := r.findings.Get(finding.DamagedRepository); !isKnown && r.damage() != nil {
+		r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.damage(), "next", fault.NextStep(r.damage()))
 	}
-	if _, isKnown := finding.Open(ctx, "", r.Place).Get(finding.DamagedRepository); isKnown {
-		return
-	}
-	r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.damage(), "next", fault.NextStep(r.damage()))
-	r.depth = auditstate.Intact
-	lock, busy := r.of.Lock(ctx, string(r.depth))
-	r.record = r.of.Read(ctx, r.depth)
 	if err := r.recordFindings(ctx); err != nil {
-		r.record.Failure = fault.Line(err)
-	}
-	if busy == nil { // without the record, the finding counts as that of another command
-		defer lock.Close()
-		_ = r.of.Write(ctx, r.depth, r.record)
+		r.Log.Warn("cannot record a finding, so check does not report it", "err", err)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/health/heal"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/crashpoint"
@@ -48,6 +49,9 @@ func (r *run) damage() error {
 		}
 	}
 	cause, where := cmp.Or(r.verdicts[first], r.problem), r.Place.String()
+	if cause == nil && len(r.journals) > 0 {
+		cause = r.journals[0]
+	}
 	if cause == nil && len(r.disputed) > 0 {
 		id := slices.MinFunc(slices.Collect(maps.Keys(r.disputed)), blob.ID.Compare)
 		return fault.New(fault.Corrupt, "%s was backed up twice, with different contents",
@@ -100,8 +104,9 @@ func (r *run) foundByOthers(ctx context.Context) string {
 	statuses, _, _ := repository.ReadStandbyStatuses(ctx, r.Place) // without them the round waits for its time
 	suspicion := FoundByStandbys(statuses)
 	for _, f := range finding.Open(ctx, "", r.Place).All() {
-		if f.Kind == finding.DamagedRepository && f.Problem != r.record.Reported {
-			suspicion = fmt.Sprintf("%.8x", sha256.Sum256([]byte(suspicion+f.Problem)))
+		isOwn := f.Depth == finding.Recent && f.Files() != nil || f.Problem == r.record.Reported
+		if f.Kind == finding.DamagedRepository && !isOwn {
+			suspicion = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, suspicion, f.Found.Unix(), f.Problem)))
 		}
 	}
 	return suspicion
@@ -130,45 +135,59 @@ func (r *run) noteChanges(ctx context.Context, s *survey) error {
 	return nil
 }
 
-// settleFindings clears no deeper finding of another command: it may be about something that no hash shows, or that
-// this key cannot read.
+// settleFindings records the damage of this turn, and removes from all findings what the turn has disproved.
 func (r *run) settleFindings(ctx context.Context) error {
-	round := &r.record.Round
-	if round.HasFault = round.HasFault || r.Damage != nil; r.Damage == nil && (round.HasFault || !r.IsComplete) {
+	if r.findings == nil { // the copy could not be opened
 		return nil
 	}
-	findings, depth, isNewer := finding.Open(ctx, "", r.Place), finding.Recent, false
-	if r.depth == auditstate.Intact {
-		depth = finding.Thorough
-	}
-	disproved, isTaken, rec := depth, false, &r.record
-	for _, f := range findings.All() {
-		if f.Kind != finding.DamagedRepository {
-			continue
+	rec, damaged := &r.record, r.damagedFiles()
+	rec.Round.HasFault = rec.Round.HasFault || r.Damage != nil
+	found := r.newFinding(damaged)
+	_, isKnown := r.findings.Get(finding.DamagedRepository)
+	err := r.findings.Revise(ctx, found, func(f finding.Finding) extent.Extent { return r.left(f, damaged) })
+
+	if r.Damage == nil {
+		if err != nil || !r.IsComplete || rec.Round.HasFault {
+			return err
 		}
-		if f.Depth > finding.Recent && (f.Problem != rec.Reported || rec.NeedsKey && round.IsPartial) {
-			disproved, isTaken = min(disproved, f.Depth-1), isTaken || f.Depth == depth
-		}
-		isNewer = isNewer || f.Found.After(round.Began)
+		rec.Reported, rec.NeedsKey = "", false
+		return r.findings.Clear(ctx, finding.UnfinishedVerify, r.findingDepth())
 	}
-	switch {
-	case r.Damage == nil && (isNewer || findings.Err() != nil), r.Damage != nil && isTaken:
-		return nil
-	case r.Damage == nil:
-		err := findings.Clear(ctx, finding.DamagedRepository, disproved)
-		if err == nil && disproved == depth {
-			rec.Reported = ""
-		}
-		return err
-	}
-	if _, isKnown := findings.Get(finding.DamagedRepository); !isKnown && r.depth == auditstate.Present &&
-		rec.Reported != fault.Line(r.Damage) {
+
+	problem := fault.Line(r.Damage)
+	if !isKnown && r.depth == auditstate.Present && rec.Reported != problem {
 		r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.Damage, "next", fault.NextStep(r.Damage))
 	}
-	rec.Reported, rec.NeedsKey = fault.Line(r.Damage), !r.isSealed()
-	found := finding.New(finding.DamagedRepository, depth, r.Place.String(), r.Damage)
-	if err := findings.Add(ctx, found); err != nil {
-		return fault.New(nil, "%s; and that cannot be recorded", rec.Reported).Because(err)
+	rec.Reported = problem
+	rec.Round.HasUnnamed = rec.Round.HasUnnamed || slices.ContainsFunc(r.findings.All(), isFull)
+	if err != nil {
+		return fault.New(nil, "%s; and that cannot be recorded", problem).Because(err)
 	}
 	return nil
+}
+
+func isFull(f finding.Finding) bool { return f.Extent().IsFull() }
+
+func (r *run) findingDepth() finding.Depth {
+	if r.depth == auditstate.Intact {
+		return finding.Thorough
+	}
+	return finding.Recent
+}
+
+// newFinding returns the finding for the damage of this turn. It returns nil if there is none, or if the turn has only
+// confirmed the wrong bytes that a deeper finding reports.
+func (r *run) newFinding(damaged map[string]error) *finding.Finding {
+	if r.Damage == nil {
+		return nil
+	}
+	found := finding.New(finding.DamagedRepository, r.findingDepth(), r.Place.String(), r.Damage).
+		WithExtent(r.extentOf(damaged))
+	isConfirmed := func(f finding.Finding) bool {
+		return f.Depth > found.Depth && f.Extent().Needs > extent.Size && f.Extent().NamesAll(found.Extent())
+	}
+	if r.obstacle == nil && slices.ContainsFunc(r.findings.All(), isConfirmed) {
+		return nil
+	}
+	return &found
 }

@@ -84,7 +84,7 @@ func (s *survey) stops(ctx context.Context, after string) iter.Seq[stop] {
 
 // read advances the cursor only over files that are good or were judged.
 func (r *run) read(ctx context.Context, b Budget) error {
-	s, err := r.settle(ctx)
+	s, err := r.settleSuspects(ctx)
 	if err != nil {
 		return err
 	}
@@ -119,12 +119,9 @@ func (r *run) read(ctx context.Context, b Budget) error {
 	if round.Cursor = reached; unread != nil {
 		return unread
 	}
-	if !isCut && s.Catalog != nil {
-		journals, err := repository.JournalProblems(ctx, r.Place, s.Past.Head)
-		if err != nil {
+	if !isCut {
+		if err := r.checkJournals(ctx, s); err != nil {
 			return err
-		} else if len(journals) > 0 && r.problem == nil {
-			r.problem = journals[0]
 		}
 	}
 	r.IsComplete, r.IsWhole = !isCut, !isCut && isNew

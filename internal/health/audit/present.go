@@ -173,7 +173,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 // begin examines all but the blobs.
 func (r *run) begin(ctx context.Context) (*inventory, error) {
 	r.of.Renew(ctx)
-	s, err := r.settle(ctx)
+	s, err := r.settleSuspects(ctx)
 	if err != nil {
 		return nil, err
 	}

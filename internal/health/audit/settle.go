@@ -46,7 +46,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 		doubts, progress := len(r.doubts), r.progress
 		take := func(s *survey, f heal.File) {
 			if _, isJudged := r.verdicts[f.Name]; s.doubts[f.Name] && !isJudged && !isEntry(f.Name) {
-				needed = append(needed, f)
+				needed = append(needed, r.withEntry(ctx, s, f))
 			}
 		}
 		s, err := r.survey(ctx, func(s *survey, f heal.File) {
@@ -66,6 +66,9 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 				}
 				take(s, heal.BlobOf(b))
 			}
+			for _, f := range r.unloggedSuspects(ctx, s) {
+				take(s, f)
+			}
 		}
 		if doubts > 0 || len(s.vanished) > 0 || round == 0 && len(r.doubts) == 0 {
 			if err := r.mend(ctx, s, needed); err != nil {
@@ -84,7 +87,7 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			if r.vanished = r.unrestored(s); len(s.postponed) > 0 || r.awaitsRefill(ctx) {
 				r.record.IsPostponed = r.depth == auditstate.Present
 			}
-			r.heir, r.unnoted = r.findHeir(s), r.noteChanges(ctx, s)
+			r.heir, r.unnoted, r.last = r.findHeir(s), r.noteChanges(ctx, s), s
 			return s, nil
 		}
 	}

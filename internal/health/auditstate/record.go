@@ -50,7 +50,7 @@ type Record struct {
 	Reported string `json:"reported,omitempty"`
 	// IsPostponed: the copy was emptied, and a round is due as soon as a person has cleared that warning.
 	IsPostponed bool `json:"is_postponed,omitempty"`
-	// NeedsKey: that round had recovery.key, so one with writer.key cannot disprove it.
+	// NeedsKey: that round had recovery.key. Only 1.0 sets it, since its findings do not say that themselves.
 	NeedsKey bool `json:"needs_key,omitempty"`
 }
 
@@ -60,6 +60,8 @@ type Round struct {
 	Cursor    string    `json:"cursor,omitempty"` // the last position that was examined
 	HasFault  bool      `json:"found_fault,omitempty"`
 	IsPartial bool      `json:"is_partial,omitempty"`
+	// HasUnnamed: the round has found more damaged files than a finding can name.
+	HasUnnamed bool `json:"has_unnamed,omitempty"`
 }
 
 // Healing is a day on which files of a copy were put back.

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/streams"
 )
@@ -85,7 +86,10 @@ func (f File) Check(ctx context.Context, src backend.Source) error {
 		err = f.checkSealed(ctx, src, sealed)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return fault.New(fault.Gap, "%s is missing", fault.Path(src, f.Name))
+		err = fault.New(fault.Gap, "%s is missing", fault.Path(src, f.Name))
+	}
+	if fault.IsDamage(err) {
+		return extent.MarkFile(err, f.Name)
 	}
 	return err
 }

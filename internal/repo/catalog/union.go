@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 )
 
@@ -54,7 +55,7 @@ func (u *Union) Choose(ctx context.Context, name string, check func(streams.Inta
 	for _, other := range others {
 		switch err := check(other); {
 		case err == nil:
-			u.note(u.Place, damage)
+			u.note(u.Place, name, damage)
 			u.mu.Lock()
 			defer u.mu.Unlock()
 			if u.chosen[name] = other; len(u.chosen) <= namedFiles {
@@ -65,19 +66,30 @@ func (u *Union) Choose(ctx context.Context, name string, check func(streams.Inta
 		case errors.Is(err, fault.Unreachable) && ctx.Err() == nil:
 			u.forget(other, err)
 		case errors.Is(err, fault.Corrupt): // it need not have every file
-			u.note(other, err)
+			u.note(other, name, err)
 		}
 	}
 	return false
 }
 
-func (u *Union) note(src backend.Source, err error) {
+func (u *Union) note(src backend.Source, name string, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if where := src.String(); u.damage[where] == nil && (fault.IsDamage(err) || errors.Is(err, fs.ErrNotExist)) {
-		u.damage[where] = backend.Damaged(where,
-			fault.New(fault.Corrupt, "").Because(err).Remedy("%s", fault.FromCopy(where)))
+	if !fault.IsDamage(err) && !errors.Is(err, fs.ErrNotExist) {
+		return
 	}
+	where := src.String()
+	files, _ := extent.In(extent.MarkFile(err, name))
+	first := u.damage[where]
+	if first == nil {
+		first = fault.New(fault.Corrupt, "").Because(err).Remedy("%s", fault.FromCopy(where))
+		first = backend.Damaged(where, first)
+	} else if known, _ := extent.In(first); !known.IsFull() {
+		files = files.With(known)
+	} else {
+		files = known.With(extent.Extent{Unnamed: files.Needs})
+	}
+	u.damage[where] = extent.Mark(first, files)
 }
 
 // Damage returns an error for each copy in which a file was found damaged.

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/damagereport"
+	"zodbrepl/internal/health/extent"
 )
 
 // RecordDamage makes a finding of the damage that a command has met in a repository. verify records its own.
@@ -43,8 +44,19 @@ func RecordDamage(ctx context.Context, c *Common, log *slog.Logger, err error) {
 		return
 	}
 	defer place.Close()
-	finding.Open(ctx, "", place).Keep(ctx, log,
-		finding.New(finding.DamagedRepository, finding.Thorough, place.String(), damage))
+	found := finding.New(finding.DamagedRepository, finding.Thorough, place.String(), damage)
+	finding.Open(ctx, "", place).Keep(ctx, log, found.WithExtent(extentOf(err, damage)))
+}
+
+// extentOf returns the files of the damage at which a command has ended with err.
+func extentOf(err, damage error) extent.Extent {
+	if files, ok := extent.In(err); ok {
+		return files.Partial()
+	}
+	if p, ok := errors.AsType[repository.Problem](err); ok {
+		return extent.Of(extent.CheckFor(p), p.File).Partial()
+	}
+	return extent.Extent{Unnamed: extent.CheckFor(damage)}
 }
 
 // pointToDamage lets a prune of the repository find what a command that ended with err has recorded beside Data.fs.
