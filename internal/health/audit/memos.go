@@ -14,7 +14,16 @@ import (
 type memos struct {
 	auditstate.Of
 	isOff bool
-	used  map[string]bool
+	// hasRecent: they also keep the chains that have ended and are not abridged. A target outlives the repository's
+	// files, from which those would be read.
+	hasRecent bool
+	used      map[string]bool
+}
+
+// memos returns those of a survey. A local copy is read again for a verification, and if damage is suspected.
+func (r *run) memos() memos {
+	isOff := r.Dir != "" && (r.depth == auditstate.Intact || r.isSuspected)
+	return memos{Of: r.of, isOff: isOff, hasRecent: !r.IsOwn, used: map[string]bool{}}
 }
 
 const memoExt = "chain-"

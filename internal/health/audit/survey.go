@@ -33,9 +33,10 @@ type survey struct {
 	unlike           auditstate.Changes // the entry that this host has published last, if it is not there as it was
 	vanished         []auditstate.Reach // see findVanished
 	postponed        []auditstate.Reach // have vanished with the whole copy, which may be a mount point
-	lists            []blobs            // of all chains
-	newest           part               // with the files of its bases
-	disputed         map[blob.ID]bool   // see blobs
+	lists            []blobs            // of all chains, except those in oldLists
+	oldLists         *oldLists
+	newest           part             // with the files of its bases
+	disputed         map[blob.ID]bool // see blobs
 }
 
 // part is what one chain needs.
@@ -52,8 +53,8 @@ func (p part) blobs() blobs { return blob.Merge(p.full, blob.Each(p.Blobs)) }
 
 // survey reads the catalog of the copy, and calls each for every file that it needs, except the blobs.
 func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *survey, err error) {
-	s = &survey{memos: memos{Of: r.of, isOff: r.depth == auditstate.Intact && r.Dir != "", used: map[string]bool{}},
-		newest: part{full: blob.Each(nil)}, disputed: r.disputed}
+	s = &survey{memos: r.memos(), newest: part{full: blob.Each(nil)}, disputed: r.disputed}
+	s.oldLists = r.oldLists(ctx, s.memos)
 	if s.listed, err = r.list(ctx); err != nil {
 		return nil, err
 	}
@@ -117,6 +118,7 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		s.vanished, s.postponed = nil, s.vanished
 	}
 	s.memos.sweep(ctx)
+	s.oldLists.sweep(ctx)
 	_, names, err := repository.CheckNames(ctx, r.Place)
 	if heal.IsLost(err) {
 		names, err = []repository.Problem{{File: "names", Err: err}}, nil
@@ -215,12 +217,13 @@ func (s *survey) zeros(ctx context.Context) part {
 // chain returns the needs of a chain, which may be abridged.
 func (s *survey) chain(ctx context.Context, incs []repository.Increment) (p part, err error) {
 	first, last, known := incs[0], incs[len(incs)-1].Entry.Ref(), len(s.problems)
-	isOld, isRecalled := s.Repo.IsAbridged(first.Stamp), false
+	isAbridged, isRecalled := s.Repo.IsAbridged(first.Stamp), false
+	isOld := isAbridged || s.memos.hasRecent && s.hasEnded(last.Name)
 	if isOld {
 		p, isRecalled = s.memos.read(ctx, last)
 		isRecalled = isRecalled && !slices.ContainsFunc(p.Files, func(f heal.File) bool { return s.doubts[f.Name] })
 	}
-	if isOld && !isRecalled {
+	if isAbridged && !isRecalled {
 		whole, err := catalog.Of(ctx, s.Repo.Alone(first.Stamp))
 		if err != nil {
 			return p, err
@@ -229,7 +232,9 @@ func (s *survey) chain(ctx context.Context, incs []repository.Increment) (p part
 		incs = whole.Past.Increments
 	}
 	if !isRecalled {
-		if p = s.increments(ctx, incs, first.Entry.Name); isOld && len(s.problems) == known && ctx.Err() == nil {
+		p = s.increments(ctx, incs, first.Entry.Name)
+		isWhole := len(s.problems) == known && (isAbridged || known == 0) // else the catalog may have left some out
+		if isOld && isWhole && ctx.Err() == nil {
 			s.memos.write(ctx, last, p)
 		}
 	}
@@ -241,11 +246,29 @@ func (s *survey) chain(ctx context.Context, incs []repository.Increment) (p part
 		}
 	}
 	p.chain, p.full = first.Stamp, blob.Each(nil)
-	if s.addList(&p, first, repository.CheckBlobs(ctx, s.listed, first)) {
+	if isOld && s.addOldList(ctx, first) {
+		s.addList(&p, first, nil)
+	} else if s.addList(&p, first, repository.CheckBlobs(ctx, s.listed, first)) {
 		p.full = blob.InStore(repository.Blobs(ctx, s.listed, first))
 	}
 	p.position = fmt.Sprintf("0%08x%016x", ^uint32(first.Entry.Epoch), ^uint64(first.Entry.Number))
 	return p.sorted(), cmp.Or(ctx.Err(), s.unread())
+}
+
+// hasEnded reports whether a later chain follows the one with that last entry.
+func (s *survey) hasEnded(last history.Name) bool {
+	return last != s.Past.Increments[len(s.Past.Increments)-1].Entry.Name
+}
+
+// addOldList adds the blob list of an old full backup to oldLists, and reports whether it could. A list that is in
+// doubt, or has another size than before, must be read.
+func (s *survey) addOldList(ctx context.Context, full repository.Increment) bool {
+	list := full.Entry.Data.Blobs
+	if list == nil || s.doubts[list.File] || s.size(list.File) < 0 {
+		return false
+	}
+	id := auditstate.List{SHA256: list.SHA256, Size: s.size(list.File)}
+	return s.oldLists.add(ctx, id, blob.InStore(repository.Blobs(ctx, s.listed, full)))
 }
 
 // isVouched reports whether the next entry has the hash of that of an increment, or the repository has the same one,
@@ -314,8 +337,10 @@ func (p part) sorted() part {
 // a dispute: to heal it for one chain would destroy it for the other.
 func (s *survey) blobs() blobs {
 	return func(yield func(blob.Blob, error) bool) {
-		heads, lists := map[blob.ID]blob.Blob{}, slices.Clone(s.lists)
-		for i, list := range s.lists {
+		old, done := s.oldLists.blobs()
+		defer done()
+		heads, lists := map[blob.ID]blob.Blob{}, slices.Concat(s.lists, old)
+		for i, list := range lists {
 			lists[i] = func(yield func(blob.Blob, error) bool) {
 				list(func(b blob.Blob, err error) bool {
 					if other, ok := heads[b.ID]; ok && other != b && err == nil {
