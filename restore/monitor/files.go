@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/dirlimit"
 )
 
 // findFiles makes it the problem of a copy if a data file of its newest chain is missing. An entry alone does not show
@@ -19,11 +20,10 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 	if c.followed || isBrief(src) {
 		return nil
 	}
-	entries, err := src.List(ctx, "")
+	entries, err := c.listChain(ctx, src, full, newest)
 	if err != nil {
 		return err
 	}
-	c.names = len(entries)
 	var needed []string
 	if backend.AbilitiesOf(src).Has(backend.CanAppend) {
 		needed, err = filesOf(ctx, src, full, newest)
@@ -56,11 +56,41 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 	return nil
 }
 
+// listChain lists the files of the newest chain, and perhaps others. A bucket is not asked for the earlier ones.
+func (c *Copy) listChain(ctx context.Context, src backend.Source, full, newest history.Record) ([]fs.DirEntry, error) {
+	if !backend.AbilitiesOf(src).Has(backend.StoresObjects) {
+		entries, err := src.List(ctx, "")
+		c.names = len(entries)
+		return entries, err
+	}
+	c.names = int(countUnpruned(ctx, src, newest.Name))
+	return dirlimit.ListPart(ctx, src, dirlimit.Part{After: string(repository.StampOf(full.Data.File))})
+}
+
+// countUnpruned returns about how many entries a log has in the epoch of its last one, if those may be too many. Each
+// has a file.
+func countUnpruned(ctx context.Context, src backend.Source, last history.Name) int64 {
+	if last.Number < dirlimit.Many || last.Number >= history.FirstSparse {
+		return 0
+	}
+	listing, _ := repository.ReadLog(src).Listing(ctx) // the caller has read it without an error
+	count := last.Number
+	for _, removed := range listing.Pruned {
+		if removed.First.Epoch == last.Epoch {
+			count -= removed.Last.Number - removed.First.Number + 1
+		}
+	}
+	return count
+}
+
 // findBase does the same for the chains on which the newest one rests, if its file is a patch.
 func (c *Copy) findBase(ctx context.Context, src backend.Source, full history.Record, file fs.DirEntry) error {
 	fi, err := file.Info()
 	if err != nil || fi.Size() != full.Data.Patch.StoredSize {
 		return err
+	}
+	if r, ok := src.(*recalled); ok {
+		src = r.whole
 	}
 	inc, _ := repository.IncrementOf(full) // it has data
 	if _, err = inc.CheckBase(ctx, src); fault.IsUnusable(err) {

@@ -21,9 +21,11 @@ import (
 // recalled is a bucket during one reading of the status. Requests cost money there, and check runs every minute. So it
 // reads each small file once, and in a brief reading it answers from the memo of the last thorough one.
 type recalled struct {
-	backend.Source
-	file  string       // of the memo
-	locks layers.Locks // nil: the URL has no lock=
+	backend.Source // lists only the ends of the log: see catalog.ShortLog
+	whole          backend.Source
+	ends           []history.Name // that this host knows the log to have
+	file           string         // of the memo
+	locks          layers.Locks   // nil: the URL has no lock=
 
 	mu      sync.Mutex
 	memo    memo
@@ -72,6 +74,9 @@ func (r *recalled) List(ctx context.Context, dir string) ([]fs.DirEntry, error) 
 		r.memo.Lists[dir] = make([]string, len(entries))
 		for i, e := range entries {
 			r.memo.Lists[dir][i] = e.Name()
+		}
+		if dir == history.Dir {
+			noteEnds(r.String(), r.memo.Lists[dir])
 		}
 	}
 	return entries, err

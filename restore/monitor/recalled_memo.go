@@ -14,9 +14,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/clock"
-	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/text/strictjson"
 	"zodbrepl/restore/node"
 )
@@ -65,9 +65,13 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 		if !backend.AbilitiesOf(src).Has(backend.StoresObjects) {
 			return listOnce(src)
 		}
-		r := &recalled{Source: listOnce(src), locks: layers.LocksOf(src), failed: map[string]error{},
+		r := &recalled{Source: src, whole: src, locks: layers.LocksOf(src), failed: map[string]error{},
 			memo: memo{Where: src.String(), Lists: map[string][]string{}, Files: map[string][]byte{}}}
 		head, own := known(r)
+		if seen, ok := seenEnds.Load(src.String()); ok {
+			r.ends = append(r.ends, seen.([]history.Name)...)
+		}
+		r.Source = listOnce(catalog.ShortLog(src, r.ends))
 		if now, err := clock.Now(); err == nil && r.file != "" {
 			r.memo.News, r.down = repository.ReadNews(ctx, src, now)
 			if m, ok := r.readMemo(ctx); ok && mayAbridge {
@@ -86,6 +90,7 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 			if st.Role == node.Standby {
 				r.file = o.Data + memoExt
 			}
+			r.ends = catalog.EndsOf(st.Line())
 			return st.Applied.Entry, nil
 		})
 	}
@@ -94,9 +99,12 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 		o.Places[i].Source = wrap(p.Source, func(r *recalled) (history.Ref, backend.Source) {
 			own := o.Places[0]
 			if own.Local == "" || st.Role == node.Standby {
+				r.ends = catalog.EndsOf(st.Line())
 				return history.Ref{}, nil
 			}
-			head := hints.OfTarget(ctx, own.Source, r.String()).Log.Head
+			shipped := hints.OfTarget(ctx, own.Source, r.String()).Log
+			head := shipped.Head
+			r.ends = catalog.HeadsOf(shipped)
 			if head != (history.Ref{}) { // so the directory responds
 				id := history.HashOf([]byte(r.String())).String()[:16]
 				r.file = filepath.Join(own.Local, "hints", "listed-"+id)
@@ -109,7 +117,7 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 }
 
 func (r *recalled) readMemo(ctx context.Context) (m memo, ok bool) {
-	b, err := backend.ReadSmall(ctx, backend.Dir(filepath.Dir(r.file)), filepath.Base(r.file), maxMemo)
+	b, err := loadMemo(ctx, r.file)
 	if err != nil || strictjson.Decode(b, &m) != nil || m.Lists == nil || m.Files == nil {
 		return m, false
 	}
@@ -128,13 +136,10 @@ func (s Status) copyOf(r *recalled) (c Copy, ok bool) {
 	return c, c.Problem == "" && c.isCounted() && !c.lock.hasFault() && (!c.followed || s.Follows())
 }
 
-// remember stores the memo of a thorough reading, or removes the last one. An account that may not write there lists
-// the bucket each time.
+// remember stores the memo of a thorough reading, or removes the last one.
 func (s Status) remember(ctx context.Context, r *recalled) {
-	if b, ok := s.memoOf(ctx, r); !ok ||
-		backend.WriteFile(ctx, backend.Dir(filepath.Dir(r.file)), filepath.Base(r.file), b) != nil {
-		_ = durable.Remove(r.file)
-	}
+	b, _ := s.memoOf(ctx, r)
+	storeMemo(ctx, r.file, b)
 }
 
 func (s Status) memoOf(ctx context.Context, r *recalled) (encoded []byte, ok bool) {

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
@@ -48,7 +49,7 @@ func (s *source) look(ctx context.Context, st *node.State) history.Sight {
 	s.observer.Polling()
 	s.log = repository.WriteLog(s.place, s.logger)
 	if now := s.now(); now.Sub(s.listed).Abs() >= s.pace(listEvery, repository.ListEvery) {
-		s.hint = history.Hint{}
+		s.hint = s.listAnew(ctx, st.Line())
 		s.listed = now
 	}
 	sight := s.log.Sight(ctx, st.Line(), s.hint)
@@ -61,6 +62,16 @@ func (s *source) look(ctx context.Context, st *node.State) history.Sight {
 	}
 	s.lineage = sight.Lineage
 	return sight
+}
+
+// listAnew returns a hint that comes from a listing. A bucket is listed from the entries on that the last look found.
+// For any other source, and after a failure, the hint is zero, so that the caller lists the log.
+func (s *source) listAnew(ctx context.Context, line history.Line) history.Hint {
+	if !s.has(backend.StoresObjects) || len(s.hint.Epochs) == 0 {
+		return history.Hint{}
+	}
+	short := catalog.ShortLog(s.place, catalog.HeadsOf(s.hint))
+	return repository.ReadLog(short).Sight(ctx, line, history.Hint{}).Hint()
 }
 
 // lookEvery is the longest time between two whole looks at a log that has nothing new.

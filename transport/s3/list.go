@@ -26,7 +26,7 @@ func (b *Bucket) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	var entries []fs.DirEntry
 	// Other objects at the top may be those of any program, and seaweedfs lists directories that have been emptied.
 	ours, others := false, 0
-	err := b.list(ctx, dir, func(e *entry) bool {
+	err := b.listPart(ctx, dirlimit.PartOf(ctx, dir), func(e *entry) bool {
 		ours = ours || !e.dir && (dir != "" || e.name == markerName)
 		if dir != "" || e.name != markerName && e.name != probeName && e.name != lockProbeName {
 			entries = append(entries, e)
@@ -64,13 +64,22 @@ func (b *Bucket) hasLog(ctx context.Context) (has bool, err error) {
 	return has, err
 }
 
-// list sends every listing of objects. It yields the entries of a directory until yield returns false.
+// list yields the entries of a directory until yield returns false.
 func (b *Bucket) list(ctx context.Context, dir string, yield func(*entry) bool) error {
+	return b.listPart(ctx, dirlimit.Part{Dir: dir}, yield)
+}
+
+// listPart sends every listing of objects. It may also yield entries outside the part.
+func (b *Bucket) listPart(ctx context.Context, part dirlimit.Part, yield func(*entry) bool) error {
+	dir := part.Dir
 	if b.isPast() {
 		return b.listPast(ctx, dir, yield)
 	}
 	prefix := b.at.key(strings.TrimPrefix(dir+"/", "/"))
-	in := &s3.ListObjectsV2Input{Bucket: &b.at.bucket, Prefix: &prefix, Delimiter: new("/")}
+	in := &s3.ListObjectsV2Input{Bucket: &b.at.bucket, Prefix: new(prefix + part.Prefix), Delimiter: new("/")}
+	if part.After != "" {
+		in.StartAfter = new(prefix + part.After)
+	}
 	add := func(key string, e entry) bool {
 		name, ok := strings.CutPrefix(key, prefix)
 		if !ok || name == "." || !fs.ValidPath(name) || strings.Contains(name, "/") { // such as a console's "folder"
