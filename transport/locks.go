@@ -166,7 +166,7 @@ func (l *locks) extend(ctx context.Context, at s3.Activity, run lockedRun) error
 	var doubt, err error
 	switch {
 	case run.isNew && isOwn:
-		if doubt, err = l.pass(ctx, head.Name, nil); err != nil {
+		if doubt, err = l.pass(ctx, run, head.Name, nil); err != nil {
 			return err
 		}
 		l.Done = hints.LockPass{Since: at.Began, Head: head}
@@ -176,7 +176,7 @@ func (l *locks) extend(ctx context.Context, at s3.Activity, run lockedRun) error
 			l.Reached = ""
 		}
 		canWait := run.isLive || holds(l.Done, lock.Renewal()+lock.Grace()/2)
-		if doubt, err = l.pass(ctx, history.Name{}, l.recorder(ctx, canWait)); errors.Is(err, errYielded) {
+		if doubt, err = l.pass(ctx, run, history.Name{}, l.recorder(ctx, canWait)); errors.Is(err, errYielded) {
 			return doubt
 		} else if err != nil {
 			return err
@@ -188,7 +188,7 @@ func (l *locks) extend(ctx context.Context, at s3.Activity, run lockedRun) error
 		l.Done.Head = head
 	}
 	if l.Done.Head != head {
-		more, err := l.pass(ctx, l.Done.Head.Name, nil)
+		more, err := l.pass(ctx, run, l.Done.Head.Name, nil)
 		if doubt = cmp.Or(doubt, more); err != nil {
 			return err
 		}
@@ -219,11 +219,12 @@ func (l *locks) recorder(ctx context.Context, canWait bool) func(lockable) error
 
 // pass extends the locks of the needed files, except those of the increments up to known. With record it begins after
 // l.Reached. Damage in the target is a doubt, and must not leave the other files without protection.
-func (l *locks) pass(ctx context.Context, known history.Name, record func(lockable) error) (doubt, err error) {
+func (l *locks) pass(ctx context.Context, run lockedRun, known history.Name,
+	record func(lockable) error) (doubt, err error) {
 	if err := l.bucket.ProveLock(ctx); err != nil {
 		return nil, err
 	}
-	needs, err := retention.Needed(ctx, l.route.target, l.Chain, known)
+	needs, err := l.needed(ctx, known, run)
 	if err != nil {
 		return nil, err
 	}
