@@ -118,6 +118,7 @@ type run struct {
 	unasked    atomic.Pointer[error] // see handOver
 	// isDonorAway: one has failed in a way that may pass, such as a directory that is not mounted.
 	isDonorAway atomic.Bool
+	overhead    atomic.Int64 // bytes of the listings, entries and blob lists that were read: see metered
 }
 
 func (s Site) newRun(ctx context.Context, c Copy, d auditstate.Depth) *run {

@@ -37,6 +37,9 @@ var (
 // It reads those that c needs too, and returns why they must not go yet, or nil.
 func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objection error) {
 	r := s.newRun(ctx, c, auditstate.Present)
+	if r.hasAllSizes(ctx, e) {
+		return nil
+	}
 	defer r.reportHealing(ctx)
 	last, err := r.readExpiring(ctx, e)
 	isNeeded := false

@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"cmp"
 	"context"
 	"iter"
 	"path"
@@ -17,13 +16,17 @@ import (
 
 // Budget limits a run of Read. Every run reads something, and finishes the files that it has begun.
 type Budget struct {
-	Bytes    int64            // 0: no limit
+	Bytes    int64            // of files, listings, entries and blob lists; 0: no limit
 	Until    time.Time        // zero: none
 	Progress backend.Progress // nil: none
 }
 
 // requestBytes is the least that a file counts in a Budget: a request has a price, too.
 const requestBytes = 16 << 10
+
+// forFiles returns how much a run may download of the files that it checks, when all else takes so many bytes. If that
+// leaves little, the run exceeds the limit: otherwise no round would ever end.
+func (b Budget) forFiles(overhead int64) int64 { return max(b.Bytes-overhead, b.Bytes/10) }
 
 // Read continues the round that compares the stored bytes with their hashes: the chains from the newest to the oldest,
 // and then the blobs. Without a limit it reads everything.
@@ -84,23 +87,30 @@ func (s *survey) stops(ctx context.Context, after string) iter.Seq[stop] {
 
 // read advances the cursor only over files that are good or were judged.
 func (r *run) read(ctx context.Context, b Budget) error {
+	compared := r.overhead.Load()
 	s, err := r.settleSuspects(ctx)
 	if err != nil {
 		return err
 	}
+	reserved := r.overhead.Load() - compared // a file that fails its check needs another survey
 	round, isCut, known := &r.record.Round, false, len(r.doubts)
 	isNew, total := round.Cursor == "", int64(0)
 	if b.Progress != nil {
 		for f := range s.stops(ctx, round.Cursor) {
 			total += r.download(s, f.File)
 		}
-		total = min(total, cmp.Or(b.Bytes, total))
+		if b.Bytes > 0 {
+			total = min(total, b.forFiles(r.overhead.Load()+reserved))
+		}
 	}
 	affordable := func(yield func(stop) bool) {
 		spent := int64(0)
 		for f := range s.stops(ctx, round.Cursor) {
-			isCut = spent > 0 && (b.Bytes > 0 && spent >= b.Bytes || !b.Until.IsZero() && time.Now().After(b.Until))
-			if spent += max(r.download(s, f.File), requestBytes); isCut || !yield(f) {
+			isFirst := spent == 0
+			spent += max(r.download(s, f.File), requestBytes)
+			isSpent := b.Bytes > 0 && spent > b.forFiles(r.overhead.Load()+reserved)
+			isCut = !isFirst && (isSpent || !b.Until.IsZero() && time.Now().After(b.Until))
+			if isCut || !yield(f) {
 				return
 			}
 		}

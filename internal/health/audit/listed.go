@@ -35,7 +35,7 @@ type listed struct {
 }
 
 func (r *run) list(ctx context.Context) (l *listed, err error) {
-	l = &listed{Source: r.Place, dirs: map[string][]fs.DirEntry{}, doubts: maps.Clone(r.doubts)}
+	l = &listed{Source: r.metered(), doubts: maps.Clone(r.doubts)}
 	if err := hints.ForgetLogs(ctx, r.Repository, r.of.Ends(ctx).Damaged()); err != nil {
 		return nil, err
 	}
@@ -43,17 +43,15 @@ func (r *run) list(ctx context.Context) (l *listed, err error) {
 	if !r.IsOwn {
 		l.recorded = hints.OfTarget(ctx, r.Repository, r.Place.String()).Log.Head
 	}
-	for _, dir := range []string{history.Dir, ""} { // an entry is created after its files
-		if l.dirs[dir], err = dirlimit.ListIfAny(ctx, r.Place, dir); err != nil {
-			return nil, err
-		}
+	if err := l.listDirs(ctx); err != nil {
+		return nil, err
 	}
 	for _, e := range slices.Backward(l.dirs[history.Dir]) {
 		name, err := history.ParseName(e.Name())
 		if err != nil {
 			continue
 		}
-		there, damage := repository.ReadLog(r.Place).Read(ctx, name)
+		there, damage := repository.ReadLog(l.Source).Read(ctx, name)
 		if damage != nil && !heal.IsLost(damage) {
 			return nil, damage
 		}
@@ -71,6 +69,16 @@ func (r *run) list(ctx context.Context) (l *listed, err error) {
 		break
 	}
 	return l, nil
+}
+
+func (l *listed) listDirs(ctx context.Context) (err error) {
+	l.dirs = map[string][]fs.DirEntry{}
+	for _, dir := range []string{history.Dir, ""} { // an entry is created after its files
+		if l.dirs[dir], err = dirlimit.ListIfAny(ctx, l.Source, dir); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // closesForOwn reports whether an entry closes its epoch for a promotion that the master's repository has. Each log

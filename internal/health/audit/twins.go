@@ -43,13 +43,13 @@ func (r *run) compareEntries(ctx context.Context) (isOwnDamaged bool, failure er
 	}
 	own, err := repository.ReadLog(r.Repository).Listing(ctx)
 	note(err)
-	listing, err := repository.ReadLog(r.Place).Listing(ctx)
+	listing, err := repository.ReadLog(r.metered()).Listing(ctx)
 	note(err)
 	for _, name := range listing.Entries {
 		if has(listing, name.Next()) && (has(own, name.Next()) || !has(own, name)) || listing.Removed(name) {
 			continue
 		}
-		there, err := repository.ReadLog(r.Place).Read(ctx, name)
+		there, err := repository.ReadLog(r.metered()).Read(ctx, name)
 		if note(err); err != nil || there.Kind.Closes() { // each log makes that itself
 			continue
 		}

@@ -1,0 +1,56 @@
+package audit
+
+import (
+	"context"
+	"io"
+	"io/fs"
+	"sync/atomic"
+
+	"zodbrepl/incremental/backend"
+)
+
+// What a bucket sends for a name in a listing, and for an answer without its body. SFTP sends less.
+const (
+	nameBytes   = 256
+	answerBytes = 512
+)
+
+// metered is a copy that counts what is downloaded from it.
+type metered struct {
+	backend.Source
+	bytes *atomic.Int64
+}
+
+// metered returns the copy for the reads that show which files it needs.
+func (r *run) metered() backend.Source { return metered{r.Place, &r.overhead} }
+
+// Abilities returns those of the copy: see backend.AbilitiesOf.
+func (m metered) Abilities() backend.Abilities { return backend.AbilitiesOf(m.Source) }
+
+// List implements backend.Source.
+func (m metered) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	entries, err := m.Source.List(ctx, dir)
+	m.bytes.Add(answerBytes + nameBytes*int64(len(entries)))
+	return entries, err
+}
+
+// Open implements backend.Source.
+func (m metered) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	m.bytes.Add(answerBytes)
+	f, err := m.Source.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return meteredFile{f, m.bytes}, nil
+}
+
+type meteredFile struct {
+	io.ReadCloser
+	bytes *atomic.Int64
+}
+
+func (f meteredFile) Read(p []byte) (int, error) {
+	n, err := f.ReadCloser.Read(p)
+	f.bytes.Add(int64(n))
+	return n, err
+}
