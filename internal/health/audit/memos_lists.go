@@ -6,6 +6,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/history"
 	"zodbrepl/internal/health/auditstate"
 )
 
@@ -13,7 +14,7 @@ import (
 // each blob once, however many chains there are. If that file is lost, the lists are read again.
 type oldLists struct {
 	store backend.Dir
-	file  string
+	file  string // the memo whose hash is zero
 	open  func() auditstate.Union
 	lock  func(context.Context) (*backend.Lock, error) // for a change of the file
 
@@ -23,10 +24,9 @@ type oldLists struct {
 }
 
 func (r *run) oldLists(ctx context.Context, m memos) *oldLists {
-	o := &oldLists{store: m.Repository, file: m.File(memoExt + "blobs"), lock: r.lockHealing, isOff: m.isOff,
+	o := &oldLists{store: m.Repository, file: m.name(history.Ref{}), lock: r.lockHealing, isOff: m.isOff,
 		needed: map[auditstate.List]blobs{}}
 	o.open = func() auditstate.Union { return auditstate.OpenUnion(ctx, o.store, o.file) }
-	m.used[o.file] = true
 	if !o.isOff {
 		u := o.open()
 		defer u.Close()
