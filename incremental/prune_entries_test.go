@@ -36,7 +36,7 @@ func TestADamagedEntryGoesOnlyWithAnExpiredChain(t *testing.T) {
 				require.NoError(t, err)
 				require.NoError(t, os.WriteFile(entry, change(b), 0o600))
 				before := snapshot(t, w.repo)
-				_, err = w.keepLast(1)
+				_, err = w.keepLast(9 - damaged)
 				require.ErrorIs(t, err, fault.Corrupt)
 				_, err = w.keepLast(9-damaged, withOrphans)
 				require.ErrorIs(t, err, fault.Corrupt)
@@ -44,7 +44,7 @@ func TestADamagedEntryGoesOnlyWithAnExpiredChain(t *testing.T) {
 				if damaged == 6 {
 					return
 				}
-				_, err = w.keepLast(6-damaged/3*3, withOrphans)
+				_, err = w.keepLast(6 - damaged/3*3)
 				require.NoError(t, err)
 				require.NoFileExists(t, entry)
 				require.Len(t, incrementsOf(t, w.repo), 6-damaged/3*3)

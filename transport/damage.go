@@ -55,26 +55,30 @@ func (d *damageReporter) forward(ctx context.Context, hint *hints.Hint, newest h
 	if err != nil {
 		return // the shipment reports it
 	}
-	found, unread := damagereport.Site{Repository: d.route.repo, Newest: head.Entry}.Find(ctx)
+	found, unread := damagereport.Site{Repository: d.route.repo, Newest: head.Entry, Tidy: d.route.repo}.Find(ctx)
 	found = d.dropEcho(ctx, head, found)
 	summary := damagereport.Summary(found)
+	elsewhere := damagereport.ElsewhereOf(found, d.route.target, head.Epoch)
+	version := elsewhere.Version(found)
 	isKnown := state.isKnown || summary == "" && state.wasFresh
+	isCurrent := isKnown && hintfacts.ForwardedVersion(*hint) == version
 	switch {
 	case unread != nil && summary != finding.DamagedObjects:
 		err = unread
-	case !isKnown || hintfacts.ForwardedDamage(*hint) != summary:
+	case !isCurrent || hintfacts.ForwardedDamage(*hint) != summary:
 		master := finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}
-		err = damagereport.Forward(ctx, d.route.target, master, summary)
+		err = damagereport.Forward(ctx, d.route.target, master, found)
 	}
 	if err == nil {
 		hintfacts.SetForwardedDamage(hint, summary)
 	}
-	kind := damagereport.Elsewhere(found, d.route.target)
-	copies := hintfacts.CopyDamage{IsDamaged: kind != "", Epoch: head.Epoch}
-	if err == nil && (!isKnown || !hintfacts.IsCopyDamageForwarded(*hint, copies)) {
-		if err = damagereport.ForwardElsewhere(ctx, d.route.target, head.Epoch, kind); err == nil {
-			hintfacts.SetCopyDamageForwarded(hint, copies)
-		}
+	copies := hintfacts.CopyDamage{IsDamaged: elsewhere.IsDamaged(), Epoch: head.Epoch}
+	if err == nil && (!isCurrent || !hintfacts.IsCopyDamageForwarded(*hint, copies)) {
+		err = elsewhere.Forward(ctx, d.route.target)
+	}
+	if err == nil {
+		hintfacts.SetCopyDamageForwarded(hint, copies)
+		hintfacts.SetForwardedVersion(hint, version)
 	}
 	hint.WarnOf(d.route.logger, "forwarding damage", err, "cannot record in the target whether the database is "+
 		"damaged: a prune on another host may remove the last good copy", "target", d.route.where)
@@ -90,7 +94,7 @@ func (d *damageReporter) dropEcho(ctx context.Context, head history.Record,
 	}
 	own := hints.Own(ctx, d.route.repo)
 	if own.Log.Head != head.Ref() || history.Printable(own.Host) != head.Host ||
-		damagereport.ForwardElsewhere(ctx, d.route.repo, head.Epoch, "") != nil {
+		(damagereport.Elsewhere{}).Forward(ctx, d.route.repo) != nil {
 		return found
 	}
 	return slices.DeleteFunc(found, isEcho)

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/nodename"
@@ -123,6 +124,7 @@ func Ship(ctx context.Context, o ShipOptions) ([]TargetResult, error) {
 			results[i] = s.result()
 			damage[i] = s.damage
 			if err != nil {
+				damagereport.Renew(ctx, o.Repository, hashOf(TargetName(where)))
 				results[i].Error = err.Error()
 				errs[i] = fault.New(nil, "ship to %s", where).Because(err)
 			}

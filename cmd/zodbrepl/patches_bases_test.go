@@ -135,9 +135,9 @@ func TestAWholeFileReplacesAPatchWhoseBaseNoCopyHas(t *testing.T) {
 	s.run(4, "repair -r READ --from repo")
 	s.requireForms("READ", "WWp")
 	s.requireRecovered("-r READ")
-	s.run(0, "prune -r TARGET --keep-last 1 --ignore-damage")
+	s.run(0, "prune -r TARGET --keep-within 1y --ignore-damage")
 	require.Len(t, s.stored(`\.fsz$`), 4, "the delta may turn up")
-	s.run(0, "prune -r TARGET --keep-last 1 --orphans")
+	s.run(0, "prune -r TARGET --keep-last 1")
 	s.requireForms("READ", "Wp")
 	s.run(0, "verify -r READ")
 }

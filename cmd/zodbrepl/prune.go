@@ -39,16 +39,15 @@ after the last retained recovery point. Blobs that only the removed
 increments refer to are removed with them.
 
 The newest chain is always kept, and is verified (by stored hashes) before
-anything is removed, as is the full backup after an expired chain. Increments
-that a standby has not applied yet are kept, too, and chains that are being
-read. --dry-run shows the chains to be removed, and why the others are kept.
+anything is removed, as is the full backup after an expired chain. --dry-run
+shows the chains to be removed, and why the others are kept.
 
-While a finding or a failed drill shows that the database is damaged, expired
-chains are kept, because they may have the last good copy. Repair the damage,
-or give up the damaged data with --ignore-damage, which also gives up the
-stale transactions that a promotion has left in the repository. On the
-master, the expired files are first read in the other copies that have them,
-and restored there if they are damaged.
+A hold keeps an expired chain that a standby has not applied, that is being
+read, or that a repair of the database or of another copy may need. status
+shows each hold and how to end it, and check warns of one after a week.
+--ignore-damage gives up the damaged data, and the stale transactions that a
+promotion has left in the repository. On the master, the expired files are
+first read in the other copies, and restored there if they are damaged.
 
 The chain of a recovery point with a name (backup --name) is kept until
 --drop-name ends that name. The next shipment drops it on the targets, too.
@@ -56,10 +55,9 @@ Without a retention policy, --drop-name removes nothing.
 
 If another program has removed a full backup or a delta, the deltas after it
 cannot be recovered. They are kept, because the file may be restored, until
-you run prune --orphans for that repository or target. --quarantine-age also
-removes the directories that ship --anew has made; it removes single files
-only in a bucket or on the host of the repository. Neither option needs a
---keep option.
+they expire or you run prune --orphans. --quarantine-age also removes the
+directories that ship --anew has made; it removes single files only in a
+bucket or on the host of the repository. Neither option needs a --keep option.
 
 Run it after the backups, for instance once a day. If a run is killed, the
 next run continues its work.`,

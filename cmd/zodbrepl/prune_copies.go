@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"time"
@@ -44,16 +45,15 @@ func (v survivors) veto(ctx context.Context, goes func(string) bool, last histor
 	s := auditor.OpenSite(v.db, repo, v.targets, v.to)
 	defer s.Close()
 	s.MayWrite = true
+	var objections []error
 	for i, c := range s.Copies {
 		e := audit.Expiry{From: v.place, Goes: goes, Last: last, IsRetained: slices.ContainsFunc(v.longer, all[i].Is)}
 		if all[i].LeadsTo(v.pruned) || !e.IsRetained && !answers(ctx, c) {
 			continue
 		}
-		if err := s.Outlive(ctx, c, e); err != nil {
-			return err
-		}
+		objections = append(objections, s.Outlive(ctx, c, e))
 	}
-	return nil
+	return errors.Join(objections...)
 }
 
 func answers(ctx context.Context, c audit.Copy) bool {

@@ -133,7 +133,6 @@ func (p *prune) load(ctx context.Context, repo *repository.Repository) error {
 		return p.load(ctx, repo.Unabridged(irregular...))
 	}
 	p.repo, p.past, p.chains, p.orphans, p.res.Chains = repo, c.Past, c.Stored, nil, []PrunedChain{}
-	p.keep, p.abridged = make([]int, len(p.chains)), nil
 	if err := p.understand(c.Others); err != nil {
 		return err
 	}

@@ -10,14 +10,15 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/clock"
 )
 
 // RemoveBefore removes every chain before the full backup keep, which has an entry, and every other file of zodbrepl
 // or repozo with an earlier stamp, as repozo --kill-old-on-full does. Unlike Prune it verifies nothing and does not
-// wait for standbys. A chain that is being read stays, with those after it, and so does the chain of a named
-// moment or of stale transactions, and one on which the newest recovery point depends. Nothing is removed while the
-// database is known to be damaged. The caller holds the lock of the repository.
+// wait for standbys. A chain stays if it has another hold or a named moment, or if the newest recovery point depends on
+// it. The caller holds the lock of the repository.
 func RemoveBefore(ctx context.Context, place backend.Place, keep repository.Increment, log *slog.Logger) error {
 	return RemoveBeforeUnless(ctx, place, keep, log, nil)
 }
@@ -27,21 +28,29 @@ func RemoveBeforeUnless(ctx context.Context, place backend.Place, keep repositor
 	veto Veto) error {
 	var before extent
 	var r removal
+	var objections []holds.Objection
 	for n := range maxPlans {
 		if r = (removal{place: place, log: log}); n > 0 { // the first plan has logged what stays
 			r.log = slog.New(slog.DiscardHandler)
 		}
-		if err := r.findBefore(ctx, keep); err != nil || r.empty() {
+		record, err := r.findBefore(ctx, keep, objections)
+		if err != nil {
 			return err
 		}
 		planned := r.extent()
-		if r.log = log; before.confirms(planned) {
+		if r.log = log; r.empty() || before.confirms(planned) {
+			warnOfHolds(log, place, record, objections)
+			store(ctx, log, place, record)
+			if r.empty() {
+				return nil
+			}
 			return r.run(ctx)
 		}
-		if objection, err := r.ask(ctx, veto); objection != nil || err != nil {
+		more, err := r.ask(ctx, veto)
+		if err != nil {
 			return err
 		}
-		before = planned
+		before, objections = planned, append(objections, more...)
 	}
 	return r.unconfirmed()
 }
@@ -84,54 +93,43 @@ func allChains(ctx context.Context, repo *repository.Repository) ([]repository.C
 	return chains, err
 }
 
-// findBefore finds what RemoveBefore removes.
-func (r *removal) findBefore(ctx context.Context, keep repository.Increment) error {
+// findBefore finds what RemoveBefore removes, and returns the holds.
+func (r *removal) findBefore(ctx context.Context, keep repository.Increment,
+	objections []holds.Objection) (record holds.Record, err error) {
 	if err := r.open(ctx, keep); err != nil {
-		return err
+		return record, err
 	}
-	place, repo, log := r.place, r.repo, r.log
-	known, err := findDamage(ctx, place, r.past, nil, Options{})
-	if err != nil {
-		return err
-	}
-	if len(known.ofDatabase) > 0 {
-		warnOfDamage(log, place, known.ofDatabase[0])
-		return nil
-	}
-	reading, err := findReaders(ctx, place, "")
-	if err != nil {
-		return err
-	}
-	stamp, entry := keep.Stamp, keep.Entry.Name // of the first that stay
-	if len(reading.running) > 0 {
-		chains, err := allChains(ctx, repo)
-		if err != nil {
-			return err
-		}
-		for _, c := range chains {
-			if reasons := reading.reasons(c, false); len(reasons) > 0 && c.Stamp < stamp {
-				log.Warn("a chain is being read: it is kept, and removed after a later full backup", "chain", c.Stamp,
-					"reason", reasons[0])
-				stamp = c.Stamp
-			}
-			if first := firstEntry(c.Increments); c.Stamp >= stamp && first == nil {
-				r.keepBlobs = true // it has no lists
-			} else if c.Stamp >= stamp && first.Name.Compare(entry) < 0 {
-				entry = first.Name
-			}
-		}
-	}
-	kept := spared{repo: repo, before: stamp, log: log, stamps: map[repository.Stamp]bool{}}
+	place, repo := r.place, r.repo
 	c, err := catalog.Of(ctx, repo)
 	if err != nil {
-		return err
+		return record, err
 	}
-	if err := cmp.Or(kept.addDecisive(ctx, c), kept.addNamed(ctx), kept.addForks(ctx, r.past, c.Stored),
-		kept.addBases(ctx, c)); err != nil {
-		return err
+	h := holding{repo: repo, objections: objections}
+	if h.now, err = clock.Now(); err != nil {
+		return record, err
 	}
-	r.keepBlobs = r.keepBlobs || kept.unlisted
-	reading.forgetDead(ctx, place)
+	if h.damage, err = findDamage(ctx, place, place, r.past, nil, Options{}); err != nil {
+		return record, err
+	}
+	if h.readers, err = findReaders(ctx, place, ""); err != nil {
+		return record, err
+	}
+	if h.forks, err = findForks(ctx, repo, r.past, c.Stored); err != nil {
+		return record, err
+	}
+
+	stamp, entry := keep.Stamp, keep.Entry.Name // of the first that stay
+	kept := spared{repo: repo, before: stamp, log: r.log, stamps: map[repository.Stamp]bool{}}
+	if err := cmp.Or(kept.addDecisive(ctx, c), kept.addNamed(ctx), kept.addBases(ctx, c)); err != nil {
+		return record, err
+	}
+	record = holds.Record{At: h.now, Keep: Keep{Last: 1}.options()}
+	if record.Holds, err = kept.addHeld(ctx, c, h); err != nil {
+		return record, err
+	}
+
+	r.keepBlobs = kept.unlisted
+	h.readers.forgetDead(ctx, place)
 	var older []string
 	for _, name := range repo.Names() {
 		if s := repository.StampOf(name); s != "" && s < stamp && repository.IsKnownName(name) && !kept.stamps[s] {
@@ -142,7 +140,7 @@ func (r *removal) findBefore(ctx context.Context, keep repository.Increment) err
 		isSpared := slices.ContainsFunc(kept.entries, func(r history.Range) bool { return r.Has(n) })
 		return n.Compare(entry) < 0 && !isSpared
 	}
-	return r.find(ctx, goes, older)
+	return record, r.find(ctx, goes, older)
 }
 
 // spared are whole chains before a stamp that RemoveBefore keeps.
@@ -188,21 +186,64 @@ func (s *spared) addNamed(ctx context.Context) error {
 	return err
 }
 
-// addForks adds the chains after which a promotion has left transactions, with the stale increments.
-func (s *spared) addForks(ctx context.Context, past *repository.Past, chains []repository.Chain) error {
-	forks, err := findForks(ctx, s.repo, past, chains)
-	if err != nil || len(forks) == 0 {
-		return err
+// addHeld adds the chains that have a hold, with their bases, and returns the holds. h has the causes.
+func (s *spared) addHeld(ctx context.Context, c *catalog.Catalog, h holding) (_ []holds.Hold, err error) {
+	d := h.damage
+	if len(d.ofDatabase)+len(d.ofOthers)+len(h.readers.running)+len(h.forks)+len(h.objections) == 0 {
+		return nil, nil
 	}
-	if chains, err = allChains(ctx, s.repo); err != nil {
-		return err
+	chains, err := allChains(ctx, s.repo)
+	if err != nil {
+		return nil, err
 	}
+	sizes, err := s.repo.SizesWithoutEntry(ctx, chains)
+	if err != nil {
+		return nil, err
+	}
+	if h.bases, err = c.Bases(ctx); err != nil {
+		return nil, err
+	}
+	isInChain := map[repository.Stamp]bool{}
+	add := func(incs []repository.Increment, isBroken bool) {
+		var d digest
+		for _, inc := range incs {
+			d.add(inc)
+			d.stored += sizes[inc.File]
+			isInChain[inc.Stamp] = true
+		}
+		stamp := incs[0].Stamp
+		isExpired := stamp < s.before && !s.stamps[stamp]
+		h.add(incs, holds.Chain{IsExpired: isExpired, Bytes: d.stored, IsBroken: isBroken}, false)
+	}
+	for _, chain := range chains {
+		add(chain.Increments, len(chain.Problems) > 0)
+	}
+	for _, logged := range repository.ByChain(c.Past.Increments) {
+		isWhole := func(inc repository.Increment) bool { return isInChain[inc.Stamp] }
+		if orphans := slices.DeleteFunc(slices.Clone(logged), isWhole); len(orphans) > 0 {
+			add(orphans, true)
+		}
+	}
+
+	res, err := h.compute(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, held := range h.chains {
+		if len(res.Reasons[held.Stamp]) > 0 && held.Stamp < s.before {
+			s.log.Info("a chain has a hold: it is kept", "chain", held.Stamp, "reason", res.Reasons[held.Stamp][0])
+			s.add(ctx, repository.Chain{Stamp: held.Stamp, Increments: held.incs})
+		}
+	}
+	s.addStale(c.Past, chains, h.forks)
+	return res.Holds, s.addBases(ctx, c)
+}
+
+// addStale adds the increments that promotions have left after some of the chains.
+func (s *spared) addStale(past *repository.Past, chains []repository.Chain, forks []fork) {
 	for _, c := range chains {
 		for _, f := range forks {
 			if f.chain == c.Stamp && c.Stamp < s.before {
-				s.log.Info("a chain is needed for stale transactions: it is kept", "chain", c.Stamp,
-					"reason", f.reason())
-				s.add(ctx, c)
 				s.entries = append(s.entries, history.Range{First: firstEntry(c.Increments).Name, Last: f.promoted})
 			}
 		}
@@ -212,7 +253,6 @@ func (s *spared) addForks(ctx context.Context, past *repository.Past, chains []r
 			s.stamps[inc.Stamp] = true
 		}
 	}
-	return nil
 }
 
 func (s *spared) add(ctx context.Context, c repository.Chain) {

@@ -93,7 +93,7 @@ func (p *prune) successorOf(epoch int) (next history.Name) {
 // olderThanQuarantine returns the data files and entries that were stored before the age of Options.Quarantine.
 func (p *prune) olderThanQuarantine(ctx context.Context) (map[string]fs.FileInfo, error) {
 	old := map[string]fs.FileInfo{}
-	if _, isNeeded := p.needingLeftovers(); isNeeded || p.Quarantine == (Age{}) {
+	if p.needsLeftovers() || p.Quarantine == (Age{}) {
 		return old, nil
 	}
 	for _, dir := range []string{"", history.Dir} {

@@ -39,8 +39,12 @@ func (p *prune) isNewest(i int) bool {
 	return !p.isUnplaced(momentOf(p.chains[i].Increments[0])) && p.isUnplaced(momentOf(p.chains[i+1].Increments[0]))
 }
 
-// decide fills keep and the result.
-func (p *prune) decide(standbys []repository.StandbyStatus) {
+// decide fills keep, orphans and the result. held has the reasons of the holds, by chain.
+func (p *prune) decide(ctx context.Context, held map[repository.Stamp][]string) error {
+	p.keep, p.abridged, p.res.Chains = make([]int, len(p.chains)), nil, []PrunedChain{}
+	if err := p.findOrphans(ctx, held); err != nil {
+		return err
+	}
 	kept, needs := p.kept(), p.neededByOrphans()
 	var good history.Name // the oldest chain with good records of a damaged one that stays; zero: there is none
 	for i, c := range slices.Backward(p.chains) {
@@ -71,23 +75,13 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 				because(pin.reason(), pin.increments)
 			}
 		}
-		for _, f := range p.forks {
-			if f.chain == c.Stamp {
-				because(f.reason(), count)
-			}
-		}
 		for _, o := range p.orphans {
 			if o.stays != "" && o.of == c.Stamp {
 				because(o.stays, count)
 			}
 		}
-		for _, s := range standbys {
-			if last := c.Last().Entry; last != nil && last.Name.Compare(s.Entry.Name) > 0 && !p.isNewest(i) {
-				because("standby "+s.Host, count)
-			}
-		}
-		for _, reader := range p.readers.reasons(c, p.repo.IsAbridged(c.Stamp)) {
-			because(reader, count)
+		for _, reason := range held[c.Stamp] {
+			because(reason, count)
 		}
 		first := firstEntry(c.Increments)
 		if good != (history.Name{}) && (good.Number == 0 || first != nil && first.Compare(good) >= 0) {
@@ -98,9 +92,6 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 		}
 		if file := p.unlisted[c.Stamp]; file != "" && cuts() {
 			because("unlisted "+file, count)
-		}
-		if f, ok := p.damage.needing(d.First); ok && cuts() {
-			because(p.keptFor(f), count)
 		}
 		older, isDamaged := c.Increments[0].GoodChain()
 		if isDamaged && p.keep[i] > 0 && (good == history.Name{} || older.Compare(good) < 0) {
@@ -122,6 +113,7 @@ func (p *prune) decide(standbys []repository.StandbyStatus) {
 	for _, o := range p.orphans {
 		p.res.Chains = append(p.res.Chains, o.result(p.now))
 	}
+	return nil
 }
 
 // cuts reports whether a chain loses an increment, unless a further reason retains it.

@@ -6,11 +6,10 @@
 //
 //   - The newest chain stays, and it is verified before anything is removed. A recovery of the newest state gives the
 //     same afterwards.
-//   - No chain goes that may have the last good copy of data that is known to be damaged.
+//   - No chain goes that has a hold: for the repair of known damage, for another copy, for a standby, or for a reader
+//     with a [repository.Lease]. Package internal/health/holds decides that, and the run records it for status.
 //   - A read that fails removes nothing more, and two plans from separate reads must agree.
 //   - A delta that stays keeps its full backup and the deltas before it.
-//   - What a standby has not applied stays, unless the options say otherwise.
-//   - A chain stays while a reader has a [repository.Lease] on it.
 //   - Entries are named in pruned/ before their files are removed. So a crash leaves no gap, and the next run
 //     continues.
 //   - In a bucket, an account that may not delete changes nothing.

@@ -10,8 +10,8 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// An entry that no copy can restore must not stop retention for ever. With Options.Orphans it goes with its chain,
-// once that has expired. The names of the files must confirm that, because the entry cannot.
+// An entry that no copy can restore must not stop retention for ever. It goes with its chain, once that has
+// expired. The names of the files must confirm that, because the entry cannot.
 
 // maxDamagedEntries is far below the number from which the log no longer reports each one.
 const maxDamagedEntries = 100
@@ -21,7 +21,7 @@ func (p *prune) findDamagedEntries() error {
 	p.damagedEntries = nil
 	for i, problem := range p.past.Problems {
 		name, err := history.ParseName(path.Base(problem.File))
-		if err != nil || !p.Orphans || name.Number == 0 || i == maxDamagedEntries ||
+		if err != nil || name.Number == 0 || i == maxDamagedEntries ||
 			!errors.Is(problem, fault.Corrupt) || errors.Is(problem, fault.LaterFormat) {
 			return problem
 		}

@@ -1,12 +1,14 @@
 package retention
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"path"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -52,8 +54,9 @@ func (o orphans) result(now time.Time) PrunedChain {
 	return c
 }
 
-// findOrphans finds the orphans of each chain of the log.
-func (p *prune) findOrphans(ctx context.Context, standbys []repository.StandbyStatus) error {
+// findOrphans finds the orphans of each chain of the log. held has the reasons of the holds.
+func (p *prune) findOrphans(ctx context.Context, held map[repository.Stamp][]string) error {
+	p.orphans = nil
 	whole := make(map[history.Name]bool) // the entries that can be recovered
 	chains := make(map[history.Name]*repository.Chain)
 	for i := range p.chains {
@@ -64,6 +67,7 @@ func (p *prune) findOrphans(ctx context.Context, standbys []repository.StandbySt
 		}
 	}
 	strange := p.withoutExpiredFulls(p.repo.Unpublished(ctx, p.chains))
+	retained := sync.OnceValue(func() []repository.Stamp { return p.retainedMoments(whole) })
 	for _, incs := range repository.ByChain(p.past.Increments) {
 		o := orphans{incs: slices.DeleteFunc(slices.Clone(incs), func(inc repository.Increment) bool {
 			return whole[inc.Entry.Name]
@@ -76,7 +80,15 @@ func (p *prune) findOrphans(ctx context.Context, standbys []repository.StandbySt
 			o.of, end = c.Stamp, c.End()
 		}
 		var err error
-		if o.stays, err = p.mayBeOfUse(ctx, o.incs, end, strange, standbys); err != nil {
+		switch reasons := held[o.incs[0].Stamp]; {
+		case !p.Orphans && !p.haveExpired(incs, retained()):
+			o.stays = "incomplete: see --orphans"
+		case len(reasons) > 0:
+			o.stays = reasons[0]
+		default:
+			o.stays, err = p.mayBeOfUse(ctx, o.incs, end, strange)
+		}
+		if err != nil {
 			return err
 		}
 		p.orphans = append(p.orphans, o)
@@ -84,21 +96,46 @@ func (p *prune) findOrphans(ctx context.Context, standbys []repository.StandbySt
 	return ctx.Err()
 }
 
-// mayBeOfUse returns why orphans of a chain that ends there stay, "" when nothing can be recovered from them: the part
-// before them is really missing, and is not in the repository under another name.
-func (p *prune) mayBeOfUse(ctx context.Context, incs []repository.Increment, end int64, strange []string,
-	standbys []repository.StandbyStatus) (why string, err error) {
-	if !p.Orphans {
-		return "incomplete: see --orphans", nil
+// losesOrphans reports whether the part of a chain after its gap is removed.
+func (p *prune) losesOrphans(chain repository.Stamp) bool {
+	return slices.ContainsFunc(p.orphans, func(o orphans) bool { return o.of == chain && o.stays == "" })
+}
+
+// retainedMoments returns the stamps that the policy would retain if no file was missing, sorted. whole has the entries
+// that are no orphans.
+func (p *prune) retainedMoments(whole map[history.Name]bool) (stamps []repository.Stamp) {
+	var all []moment
+	for _, c := range p.chains {
+		all = append(all, p.digestOf(c).moments()...)
 	}
-	if f, ok := p.damage.needing(incs[0].Made(p.now)); ok {
-		return p.keptFor(f), nil
-	}
-	for _, s := range standbys { // it may have the part that is missing here
-		if s.Entry.Name.Compare(incs[len(incs)-1].Entry.Name) < 0 {
-			return "standby " + s.Host, nil
+	for _, inc := range p.past.Increments {
+		if !whole[inc.Entry.Name] {
+			all = append(all, momentOf(inc))
 		}
 	}
+	slices.SortStableFunc(all, func(a, b moment) int { return cmp.Compare(b.stamp, a.stamp) })
+	for i, words := range slices.Backward(p.keptByAnyClock(slices.Values(all))) {
+		if words != 0 {
+			stamps = append(stamps, repository.StampAt(time.Unix(all[i].stamp, 0)))
+		}
+	}
+	return stamps
+}
+
+// haveExpired reports whether the policy and the names would let a chain go if none of its files was missing.
+func (p *prune) haveExpired(incs []repository.Increment, retained []repository.Stamp) bool {
+	first, last := incs[0], incs[len(incs)-1]
+	from, to := p.chainsAround(last.Entry.Name.Next())
+	if i, _ := slices.BinarySearch(retained, first.Stamp); i < len(retained) && retained[i] <= last.Stamp {
+		return false
+	}
+	return p.hasExpired(cmp.Or(p.lostFull(first), min(from, first.Stamp)), to)
+}
+
+// mayBeOfUse returns why orphans of a chain that ends there stay, "" when nothing can be recovered from them: the part
+// before them is really missing, and is not in the repository under another name.
+func (p *prune) mayBeOfUse(ctx context.Context, incs []repository.Increment, end int64,
+	strange []string) (why string, err error) {
 	lost := make(map[repository.Stamp]bool)
 	for _, inc := range incs {
 		there := p.repo.Has(inc.File)

@@ -4,8 +4,10 @@ import (
 	"context"
 	"runtime"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/holds"
 )
 
 // plan takes the lock and finds what is to be removed.
@@ -14,7 +16,7 @@ func (p *prune) plan(ctx context.Context) error {
 		return err
 	}
 	// A long history takes much memory, and this may be the second plan.
-	p.repo, p.past, p.chains, p.orphans = nil, nil, nil, nil
+	p.repo, p.past, p.chains, p.orphans, p.holds = nil, nil, nil, nil, nil
 	if p.removal = (removal{place: p.removal.place, log: p.Log}); len(p.digests) > 0 {
 		runtime.GC() // the new listings come faster than the collector notices that the old plan is gone
 	}
@@ -50,7 +52,7 @@ func (p *prune) plan(ctx context.Context) error {
 func (p *prune) judge(ctx context.Context) error {
 	standbys, err := p.standbys(ctx)
 	if err == nil {
-		p.damage, err = findDamage(ctx, p.repo.Source(), p.past, standbys, p.Options)
+		p.damage, err = findDamage(ctx, p.repo.Source(), p.tidy(), p.past, standbys, p.Options)
 	}
 	if err == nil {
 		p.forks, err = p.unexpiredForks(ctx)
@@ -62,19 +64,62 @@ func (p *prune) judge(ctx context.Context) error {
 		err = p.pinNames(ctx)
 	}
 	if err == nil {
-		err = p.findOrphans(ctx, standbys)
-	}
-	if err == nil {
 		p.sizes, err = p.repo.SizesWithoutEntry(ctx, p.chains)
 	}
 	if err == nil {
 		p.readers, err = findReaders(ctx, p.repo.Source(), "")
 	}
 	if err == nil {
-		p.decide(standbys)
+		err = p.decideWithHolds(ctx, standbys)
+	}
+	if err == nil {
 		err = p.refuseRetainedDamage()
 	}
 	return err
+}
+
+// tidy returns the repository if this run may change it.
+func (p *prune) tidy() backend.Place {
+	if p.DryRun {
+		return nil
+	}
+	return p.removal.place
+}
+
+// decideWithHolds decides by the policy alone, and again with the holds on what that lets expire.
+func (p *prune) decideWithHolds(ctx context.Context, standbys []repository.StandbyStatus) error {
+	if err := p.decide(ctx, nil); err != nil {
+		return err
+	}
+
+	h := holding{repo: p.repo, now: p.now, bases: p.bases, damage: p.damage, standbys: standbys, readers: p.readers,
+		forks: p.forks, objections: p.objections}
+	for i, c := range p.chains {
+		d := p.res.Chains[i]
+		h.add(c.Increments, holds.Chain{IsExpired: d.Removed > 0, Bytes: p.expiredBytes(c, d), IsNewest: p.isNewest(i),
+			IsBroken: len(c.Problems) > 0}, d.Removed < d.Increments)
+	}
+	for _, o := range p.orphans {
+		h.add(o.incs, holds.Chain{IsExpired: o.stays == "", Bytes: o.result(p.now).Stored, IsBroken: true}, false)
+	}
+	res, err := h.compute(ctx)
+	p.holds = res.Holds
+	if err != nil || len(res.Reasons) == 0 {
+		return err
+	}
+	return p.decide(ctx, res.Reasons)
+}
+
+// expiredBytes returns the size of the increments that a chain loses. Of its deltas, each counts as the average.
+func (p *prune) expiredBytes(c repository.Chain, d PrunedChain) int64 {
+	if d.Removed == d.Increments {
+		return d.Stored
+	}
+	full := p.sizes[c.Increments[0].File]
+	if c.Increments[0].Entry != nil {
+		full = c.Increments[0].StoredSize()
+	}
+	return (d.Stored - full) / int64(max(d.Increments-1, 1)) * int64(d.Removed)
 }
 
 // choose finds all that is to be removed.

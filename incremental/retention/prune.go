@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/sys/clock"
@@ -25,8 +26,8 @@ type Options struct {
 	// CutChains also removes the deltas behind the last moment that is kept of a chain. Without it a chain stays or
 	// goes as a whole.
 	CutChains bool
-	// Orphans also removes increments whose chain others have removed in part, blobs that nothing lists, and expired
-	// chains with damaged entries.
+	// Orphans also removes blobs that nothing lists, and increments whose chain others have removed in part, even if
+	// they have not expired.
 	Orphans bool
 	// Quarantine is the time after which files in quarantine are removed; zero: never.
 	Quarantine Age
@@ -115,9 +116,8 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 		more, err = p.round(ctx, place)
 		res = before.with(res, p.batch)
 	}
-	res.retain(p.vetoed)
-	if f := p.damage.retains; f != nil && err == nil {
-		warnOfDamage(o.Log, place, *f)
+	if err == nil {
+		p.report(ctx, place)
 	}
 	if err == nil && o.Local != "" && !o.DryRun {
 		hints.Retentions.Succeeded(ctx, o.Local, now, time.Since(started), isNews)
@@ -125,12 +125,25 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 	return res, err
 }
 
-// with adds the result of a later round, which has examined a batch.
+// report logs and records the holds. A run without a policy lets no chain expire, and so says nothing about them.
+func (p *prune) report(ctx context.Context, place backend.Place) {
+	record := holds.Record{At: p.now, Keep: p.Keep.options(), Holds: p.holds}
+	warnOfHolds(p.Log, place, record, p.objections)
+	if p.hasSparedLeftovers && len(p.holds) == 0 && len(p.damage.ofDatabase) > 0 {
+		f := p.damage.ofDatabase[0]
+		warnOfDamage(p.Log, place, f.Kind, f.Problem)
+	}
+	if !p.DryRun && p.Keep != (Keep{}) {
+		store(ctx, p.Log, place, record)
+	}
+}
+
+// with adds the result of a later round, which has examined a batch. It may also have found a hold on another chain.
 func (r Result) with(later Result, batch []repository.Stamp) Result {
 	r.Freed, r.Blobs, r.Expired = r.Freed+later.Freed, r.Blobs+later.Blobs, r.Expired+later.Expired
 	for _, c := range later.Chains {
 		i := slices.IndexFunc(r.Chains, func(o PrunedChain) bool { return o.Chain == c.Chain })
-		if i >= 0 && slices.Contains(batch, c.Chain) {
+		if i >= 0 && (slices.Contains(batch, c.Chain) || c.Increments == r.Chains[i].Increments) {
 			r.Chains[i] = c
 		}
 	}
@@ -191,10 +204,11 @@ func (p *prune) confirmedPlan(ctx context.Context) error {
 		}
 		if !isAsked {
 			p.unlock()
-			if objection, err := p.removal.ask(ctx, p.Veto); objection != nil || err != nil {
-				p.callOff()
+			objections, err := p.removal.ask(ctx, p.Veto)
+			if err != nil {
 				return err
 			}
+			p.objections = append(p.objections, objections...)
 			asked = planned
 		}
 	}
@@ -258,7 +272,7 @@ func Outlook(ctx context.Context, r *repository.Repository, _ []repository.Chain
 	if err != nil {
 		return nil, err
 	}
-	o.Orphans = false
+	o.Orphans, o.DryRun = false, true
 	p := &prune{Options: o, now: now, res: &Result{}, digests: map[ends]digest{}, skims: true}
 	if err = p.load(ctx, r); err == nil {
 		err = p.judge(ctx)
@@ -297,7 +311,10 @@ type prune struct {
 	abridged []abridged         // the oldest first
 	batch    []repository.Stamp // the old chains that this round holds whole
 	batched  []repository.Stamp // those of the rounds before
-	vetoed   []repository.Stamp // see callOff
+
+	objections         []holds.Objection // of all rounds
+	holds              []holds.Hold
+	hasSparedLeftovers bool
 
 	provenRetained  bool                  // see proveRetained
 	quarantined     map[history.Name]bool // see findStale

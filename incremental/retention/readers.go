@@ -8,6 +8,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/holds"
 )
 
 // readers are the leases in a repository: see repository.Lease.
@@ -32,15 +33,9 @@ func findReaders(ctx context.Context, src backend.Source, dir string) (found rea
 	return found, nil
 }
 
-// reasons returns a reason to keep a chain for each of its readers.
-func (rs readers) reasons(c repository.Chain, isAbridged bool) (reasons []string) {
-	for _, r := range rs.running {
-		isRead := func(inc repository.Increment) bool { return inc.Stamp == r.Stamp }
-		if slices.ContainsFunc(c.Increments, isRead) || isAbridged && c.Stamp < r.Stamp && r.Stamp < c.Last().Stamp {
-			reasons = append(reasons, "reader "+cmp.Or(r.Host, r.File))
-		}
-	}
-	return reasons
+func readerOf(r repository.Reader, chain repository.Stamp) holds.Cause {
+	host := cmp.Or(r.Host, r.File)
+	return holds.Cause{Kind: holds.Reader, Reason: "reader " + host, Subject: host, Chain: chain}
 }
 
 // forgetDead removes the expired leases as far as this account may. One that stays retains nothing.

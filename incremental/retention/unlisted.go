@@ -32,15 +32,17 @@ func checkDats(ctx context.Context, repo *repository.Repository) (damaged, err e
 func (p *prune) findUnlisted(ctx context.Context) error {
 	p.unlisted = make(map[repository.Stamp]string)
 	for _, chain := range repository.ByChain(p.past.Increments) {
-		if chain[0].Kind != history.Full && !p.Orphans {
+		if chain[0].Kind != history.Full && !p.isGivenUp(p.lostFull(chain[0]), chain[0]) {
 			p.unlisted[p.lostFull(chain[0])] = chain[0].File
 		}
 	}
 	for last, lost := range catalog.Shortened(ctx, p.repo, p.past) { // the lost increment may not have expired
+		if from, _ := p.chainsAround(last.Entry.Name.Next()); p.isGivenUp(from, last) {
+			continue
+		}
 		for _, c := range p.chains {
 			first := c.Increments[0].Entry // without one, the lost increment may be this full backup
-			if !p.Orphans && (first == nil && c.Stamp > last.Stamp ||
-				first != nil && first.Name == last.Entry.Data.Chain) {
+			if first == nil && c.Stamp > last.Stamp || first != nil && first.Name == last.Entry.Data.Chain {
 				p.unlisted[c.Stamp] = lost.File
 			}
 		}
@@ -66,6 +68,13 @@ func (p *prune) findUnlisted(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// isGivenUp reports whether files without an entry may go that lie between a stamp and the logged chain after an
+// increment: they have expired, or Options.Orphans says so.
+func (p *prune) isGivenUp(from repository.Stamp, inc repository.Increment) bool {
+	_, to := p.chainsAround(inc.Entry.Name.Next())
+	return p.Orphans || from != "" && p.hasExpired(from, to)
 }
 
 // lostFull returns the full backup before the first logged increment of a chain, if that has lost its entry. It passes

@@ -49,6 +49,7 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 	a.assessDrill()
 	a.assessDisks()
 	a.assessRecords()
+	a.assessHolds()
 	a.putRepairFirst((*a.List)[urgent:])
 	v := verdictOf(*a.List, s.summary())
 	v.Measures = a.measures

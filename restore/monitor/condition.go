@@ -53,4 +53,9 @@ func (s *Status) MapCommands(change func(fault.Command) fault.Command) {
 		c.step = c.nextStep().Map(change)
 		c.Next = c.step.String()
 	}
+	for i := range s.Holds {
+		h := &s.Holds[i]
+		h.Step = h.Step.Map(change)
+		h.Remedy = h.Step.String()
+	}
 }

@@ -219,6 +219,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 func (s *Status) addCopy(ctx context.Context, c Copy, p Place, isOwn bool, host string) {
 	if s.Copies = append(s.Copies, c); !c.Unknown {
 		s.readRecords(ctx, &s.Copies[len(s.Copies)-1], p, isOwn)
+		s.readHolds(ctx, p.Source)
 		s.readStandbys(ctx, p.Source, host)
 	}
 }

@@ -50,6 +50,8 @@ var metrics = []struct{ name, help string }{
 	{"zodbrepl_copy_partly_verified_timestamp_seconds", "Start time of the last verification with only writer.key."},
 	{"zodbrepl_copy_complete_timestamp_seconds", "Start time of the last audit that found all files of a copy."},
 	{"zodbrepl_copy_healed_timestamp_seconds", "Time at which files of a copy were last put back, within 30 days."},
+	{"zodbrepl_copy_held_bytes", "Size of the expired chains that the largest hold of a kind keeps, without blobs."},
+	{"zodbrepl_copy_held_timestamp_seconds", "Time since which a hold of a kind has kept an expired chain."},
 	{"zodbrepl_copy_encrypted", "1 if a repository is encrypted, else 0."},
 	{"zodbrepl_copy_locked", "1 if a sample of the files of a repository has object locks, else 0."},
 	{"zodbrepl_healthy", "1 if GET /healthz of the watch returns 200, else 0."},
@@ -152,6 +154,7 @@ func (m Metrics) SetStatus(storage string, s Status, v Verdict) {
 		m.set("zodbrepl_finding_timestamp_seconds", float64(max(f.Found.Unix(), 0)), "storage", storage,
 			"kind", string(f.Kind), "subject", f.Subject)
 	}
+	m.setHolds(storage, s.Holds)
 	if s.Live != nil {
 		m.set("zodbrepl_live_backup_running", map[bool]float64{true: 1}[*s.Live], "storage", storage)
 	}

@@ -63,7 +63,7 @@ func (s Site) forPage(now time.Time) page.Database {
 		shown := page.Copy{Kind: "repository", Where: c.Where, Has: st.Describe(c, "since "+at(c.Since).String(), now),
 			Detail: c.Space(now), IsBehind: c.Missing > 0 || !c.Since.IsZero() || !st.BehindSince.IsZero(),
 			IsStuck:  c.Problem != "" || st.isDamaged(c) || d.IsStandby && !st.Follows(),
-			Evidence: c.Evidence(now, true)}
+			Evidence: c.Evidence(now, true), Holds: st.holdsOf(c, now)}
 		d.IsUnverified = d.IsUnverified || c.isNeverVerified()
 		if c.Standby {
 			shown.Kind = "standby"

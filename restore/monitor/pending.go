@@ -30,6 +30,7 @@ func (s *Status) compareSource(ctx context.Context, p Place, st node.State) erro
 			c.setProblem("", fault.Step{})
 		}
 		s.readRecords(ctx, &c, p, false)
+		s.readHolds(ctx, p.Source)
 		s.Copies = append(s.Copies, c)
 		s.sampleStandbyBlobs(ctx, src, st)
 	}

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/clock"
@@ -128,7 +129,8 @@ func (r *recalled) readMemo(ctx context.Context) (m memo, ok bool) {
 func (s Status) copyOf(r *recalled) (c Copy, ok bool) {
 	where := r.String()
 	i := slices.IndexFunc(s.Copies, func(c Copy) bool { return c.Where == where })
-	if i < 0 || r.isUnsure || len(r.memo.Lists["findings"]) > 0 ||
+	isFinding := func(name string) bool { return name != path.Base(holds.File) }
+	if i < 0 || r.isUnsure || slices.ContainsFunc(r.memo.Lists["findings"], isFinding) ||
 		slices.ContainsFunc(s.unread, func(u unreadRecord) bool { return u.where == where }) {
 		return c, false
 	}

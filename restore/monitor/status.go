@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/patchstate"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/internal/abandoned"
@@ -81,6 +82,8 @@ type Status struct {
 	// Findings are the faults that commands have recorded. Unread has the reasons why the list may be incomplete.
 	Findings []RecordedFinding `json:"recorded_findings,omitempty"`
 	Unread   []string          `json:"record_problems,omitempty"`
+	// Holds keep expired chains in the Copies, as of the last prune of each.
+	Holds []holds.Shown `json:"holds,omitempty"`
 
 	unread  []unreadRecord                  // the same
 	tallies map[hints.Operation]hints.Tally // of the same operations

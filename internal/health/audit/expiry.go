@@ -9,11 +9,13 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/clock"
 )
@@ -34,32 +36,65 @@ var (
 )
 
 // Outlive prepares a copy for the removal of files from another one, which is the last chance to heal it from there.
-// It reads those that c needs too, and returns why they must not go yet, or nil.
-func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objection error) {
+// It reads those that c needs too, and returns a holds.Objection for each reason why some must not go yet, joined.
+func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objections error) {
 	r := s.newRun(ctx, c, auditstate.Present)
 	if r.hasAllSizes(ctx, e) {
 		return nil
 	}
 	defer r.reportHealing(ctx)
 	last, err := r.readExpiring(ctx, e)
-	isNeeded := false
+	var lost error
 	if err == nil {
 		r.recordDamage(ctx)
-		isNeeded, err = r.needsAny(ctx, last, e)
+		lost, err = r.objectToLoss(ctx, last, e)
 	}
-	ship := fault.Run("ship")
-	switch {
-	case isNeeded:
-		return r.damage()
-	case err != nil && (e.IsRetained || len(r.doubts) > 0):
-		return fault.New(nil, "%s cannot be examined: %s", r.Place, fault.Line(err)).
-			Remedy("correct that, then on the master: %s", ship)
-	case err != nil:
-		r.Log.Info("a copy was not examined before a prune", "repository", r.Place, "err", err)
-	case e.IsRetained && (last.Catalog == nil || last.Past.Head.Compare(e.Last) < 0):
-		return fault.New(nil, "%s has not received them yet", r.Place).Remedy("on the master: %s", ship)
+	if err != nil {
+		return r.objectUnexamined(ctx, e, err)
 	}
-	return nil
+
+	var head history.Name
+	if last.Catalog != nil {
+		head = last.Past.Head.Name
+	}
+	if !e.IsRetained || last.Catalog != nil && head.Compare(e.Last) >= 0 {
+		return lost
+	}
+	lags := fault.New(nil, "%s has not received them yet", r.Place).Remedy("on the master: %s", fault.Run("ship"))
+	return errors.Join(lost, r.lagsAt(head, lags))
+}
+
+// objectUnexamined returns the objections of a copy whose examination has failed.
+func (r *run) objectUnexamined(ctx context.Context, e Expiry, failure error) error {
+	why := fault.New(nil, "%s cannot be examined: %s", r.Place, fault.Line(failure)).
+		Remedy("correct that, then on the master: %s", fault.Run("ship"))
+	var all []error
+	if len(r.doubts) > 0 {
+		all = append(all, r.needs(nil, why))
+	}
+	if e.IsRetained {
+		var head history.Name // a copy that answers, and is empty or unreadable, is not known to have anything
+		if errors.Is(failure, fault.Unreachable) {
+			head = hints.OfTarget(ctx, r.Repository, r.Place.String()).Log.Head.Name
+		}
+		all = append(all, r.lagsAt(head, why))
+	}
+	if all == nil {
+		r.Log.Info("a copy was not examined before a prune", "repository", r.Place, "err", failure)
+	}
+	return errors.Join(all...)
+}
+
+// lagsAt returns the objection of a copy that is known to have the entries up to head.
+func (r *run) lagsAt(head history.Name, why error) error {
+	return &holds.Objection{Err: why,
+		Cause: holds.Cause{Kind: holds.Lag, Reason: holds.AnotherCopy, Subject: r.Place.String(), Has: head}}
+}
+
+// needs returns the objection of a copy that has lost some files, or with nil any of those that exist now.
+func (r *run) needs(files []string, why error) error {
+	return &holds.Objection{Err: why, Cause: holds.Cause{Kind: holds.Copy, Reason: holds.AnotherCopy,
+		Subject: r.Place.String(), Found: r.now, Files: files}}
 }
 
 // readExpiring judges and heals the files that go, and returns the last survey.
@@ -100,28 +135,37 @@ func (r *run) readExpiring(ctx context.Context, e Expiry) (*survey, error) {
 	return s, cmp.Or(err, unread)
 }
 
-// needsAny reports whether the copy lacks a file that goes, and that is good there. So two damaged copies wait for
-// each other only while a repair can help.
-func (r *run) needsAny(ctx context.Context, s *survey, e Expiry) (bool, error) {
+// objectToLoss returns the objection for the files that the copy is missing, that go, and that are good there; or nil.
+// So two damaged copies wait for each other only while a repair can help.
+func (r *run) objectToLoss(ctx context.Context, s *survey, e Expiry) (objection, _ error) {
 	if r.damage() == nil {
-		return false, nil
+		return nil, nil
 	}
 	isOfLog := func(p repository.Problem) bool { return p.File == history.Dir || isEntry(p.File) }
-	if r.vanished != nil || r.obstacle != nil && slices.ContainsFunc(s.problems, isOfLog) {
-		return true, nil // its log does not show what it needs
+	if r.obstacle != nil && slices.ContainsFunc(s.problems, isOfLog) { // its log does not show what it needs
+		return r.needs(nil, r.damage()), nil
+	}
+
+	var files []string
+	for _, was := range s.vanished {
+		files = append(files, was.Last.Path())
 	}
 	for f := range s.stops(ctx, "") {
 		if f.err != nil {
-			return false, f.err
+			return nil, f.err
 		}
-		if r.verdicts[f.Name] != nil && e.Goes(f.Name) {
-			if err := f.Check(ctx, e.From); !heal.IsLost(err) || errors.Is(err, layers.ErrFrozen) {
-				r.hinder(err)
-				return true, nil
-			}
+		if r.verdicts[f.Name] == nil || !e.Goes(f.Name) {
+			continue
+		}
+		if err := f.Check(ctx, e.From); !heal.IsLost(err) || errors.Is(err, layers.ErrFrozen) {
+			r.hinder(err)
+			files = append(files, f.Name)
 		}
 	}
-	return false, nil
+	if files == nil {
+		return nil, nil
+	}
+	return r.needs(files, r.damage()), nil
 }
 
 // recordDamage updates the findings with the files that were read.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -42,21 +43,18 @@ func prune(ctx context.Context, s audit.Site, isRetained bool) (retention.Result
 		}})
 }
 
-// prunes reports whether the old chains of the repository are removed.
+// prunes reports whether all old chains of the repository are removed.
 func (s *site) prunes(isRetained bool) bool {
 	s.t.Helper()
-	before := s.files(s.own, needed)
 	res, err := prune(s.t.Context(), s.Site, isRetained)
 	require.NoError(s.t, err)
-	if res.Chains[0].Removed > 0 {
-		require.Len(s.t, s.files(s.own, `\.fsz$`), 1)
-		return true
+	held := slices.DeleteFunc(res.Chains[:len(res.Chains)-1], func(c retention.PrunedChain) bool { return c.Removed > 0 })
+	require.Len(s.t, s.files(s.own, `\.fsz$`), 1+len(held))
+	for _, c := range held {
+		require.Equal(s.t, []string{"another copy"}, c.Reasons)
+		require.Contains(s.t, s.warnings.String(), "another copy may need them")
 	}
-	require.Equal(s.t, before, s.files(s.own, needed))
-	require.Equal(s.t, []string{"another copy"}, res.Chains[0].Reasons)
-	require.Zero(s.t, res.Freed)
-	require.Contains(s.t, s.warnings.String(), "another copy may need them")
-	return false
+	return len(held) == 0
 }
 
 func TestNoFileExpiresThatAnotherCopyLacks(t *testing.T) {
@@ -70,6 +68,9 @@ func TestNoFileExpiresThatAnotherCopyLacks(t *testing.T) {
 				s.MayWrite = false
 				require.False(t, s.prunes(i == 0))
 				require.Len(t, s.findings(s.target), 1)
+				if !strings.Contains(file, "log") { // a damaged log does not show what the copy needs
+					require.Len(t, s.files(s.own, `\.fsz$`), 2, "one old chain is enough")
+				}
 
 				s.MayWrite = true
 				require.True(t, s.prunes(i == 0))

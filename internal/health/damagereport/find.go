@@ -29,7 +29,7 @@ const DamagedElsewhere finding.Kind = "damaged-elsewhere"
 
 // IsOfCopy reports whether a finding is about the files of a repository or a target, and not about the database.
 func IsOfCopy(f finding.Finding) bool {
-	return f.Kind == finding.DamagedRepository || f.Kind == damagedTarget
+	return f.Kind == finding.DamagedRepository || f.Kind == damagedTarget || f.Kind == DamagedElsewhere
 }
 
 // Site says where damage may be recorded.
@@ -38,6 +38,8 @@ type Site struct {
 	Newest     *history.Entry // of the repository's increments, which names the master's Data.fs; nil: there is none
 	Data       string         // this host's Data.fs; "": it is not known
 	Standbys   []repository.StandbyStatus
+	// Tidy is Repository if Find may write there: it dates the reports of release 1.0, and removes lapsed ones.
+	Tidy backend.Place
 }
 
 // Find returns the known damage of the database, and that of the repository, whose kind is finding.DamagedRepository.
@@ -46,7 +48,7 @@ func (s Site) Find(ctx context.Context) ([]finding.Finding, error) {
 	if s.Newest != nil {
 		master = finding.Master{Epoch: s.Newest.Epoch, Data: s.Newest.Path}
 	}
-	all, err := recorded(ctx, s.Repository, master)
+	all, err := recorded(ctx, s.Repository, master, s.Tidy)
 	for _, data := range s.files(all) {
 		record := finding.Open(ctx, data, nil)
 		all, err = append(all, record.All()...), cmp.Or(err, record.Err())
@@ -58,18 +60,20 @@ func (s Site) Find(ctx context.Context) ([]finding.Finding, error) {
 }
 
 // recorded returns the damage that a repository itself has records of: findings, reports and the last drill.
-func recorded(ctx context.Context, repo backend.Source, master finding.Master) ([]finding.Finding, error) {
+func recorded(ctx context.Context, repo backend.Source, master finding.Master,
+	tidy backend.Place) ([]finding.Finding, error) {
 	record := finding.Open(ctx, "", repo)
 	if dir, ok := repo.(backend.Dir); ok {
 		record.Include(hints.Findings(ctx, dir)...)
 	}
 	all := slices.DeleteFunc(record.All(), func(f finding.Finding) bool { return !isInherited(f.Kind) })
 	record.For(master)
-	reported, err := readReports(ctx, repo)
+	reported, err := readReports(ctx, repo, tidy)
 	all = slices.Concat(all, record.All(), reported)
 	drill, _, unread := repository.ReadDrills(ctx, repo)
 	if drill != nil && !drill.OK {
-		all = append(all, finding.Finding{Kind: failedDrill, Subject: repo.String(), Problem: drill.Problem})
+		all = append(all, finding.Finding{Kind: failedDrill, Subject: repo.String(), Problem: drill.Problem,
+			Found: drill.Started})
 	}
 	return slices.DeleteFunc(all, needsNoOldBackup), cmp.Or(record.Err(), err, unread)
 }

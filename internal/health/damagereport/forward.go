@@ -2,8 +2,11 @@ package damagereport
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"path"
 	"slices"
+	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
@@ -33,14 +36,31 @@ func Summary(found []finding.Finding) (kind finding.Kind) {
 	return kind
 }
 
-// Forward replaces the Summary that a master has stored in a target. A crash leaves the old one, the new one, or both.
-// The text quotes no data, because the target may be encrypted.
-func Forward(ctx context.Context, target backend.Place, of finding.Master, summary finding.Kind) error {
+// LastFound returns when the newest damage of the database among some findings was found; zero if that is not known.
+func LastFound(found []finding.Finding) (last time.Time) {
+	for _, f := range found {
+		if Summary([]finding.Finding{f}) != "" && f.Found.After(last) {
+			last = f.Found
+		}
+	}
+	return last
+}
+
+// Forward replaces the Summary of some findings that a master has stored in a target. A crash leaves the old one, the
+// new one, or both. The text quotes no data, because the target may be encrypted. It changes with newer damage, which
+// so gives the finding a newer time.
+func Forward(ctx context.Context, target backend.Place, of finding.Master, found []finding.Finding) error {
+	summary := Summary(found)
 	record := finding.Open(ctx, "", target)
 	record.For(of)
 	if summary != "" {
-		problem := fault.New(nil, "the master of epoch %d has recorded damage: see zodbrepl status there; after a "+
-			"failover and the repair, remove findings/%s.%d.* from each repository", of.Epoch, summary, finding.Recent)
+		when := ""
+		if last := LastFound(found); !last.IsZero() {
+			when = " at " + last.UTC().Format(time.RFC3339)
+		}
+		problem := fault.New(nil, "the master of epoch %d has recorded damage%s: see zodbrepl status there; after a "+
+			"failover and the repair, remove findings/%s.%d.* from each repository", of.Epoch, when, summary,
+			finding.Recent)
 		if err := record.Add(ctx, finding.New(summary, finding.Recent, of.Data, problem)); err != nil {
 			return err
 		}
@@ -54,18 +74,36 @@ func Forward(ctx context.Context, target backend.Place, of finding.Master, summa
 	return err
 }
 
-// Elsewhere returns DamagedElsewhere if the results of Site.Find show a damaged copy besides a target, or else "".
-func Elsewhere(found []finding.Finding, target backend.Source) finding.Kind {
-	for _, f := range found {
-		if f.Kind == DamagedElsewhere || IsOfCopy(f) && f.Subject != subjectOf(target) {
-			return DamagedElsewhere
-		}
-	}
-	return ""
+// Elsewhere is the report to a target about the other copies.
+type Elsewhere struct{ report }
+
+// ElsewhereOf returns the damaged copies besides a target that the results of Site.Find show.
+func ElsewhereOf(found []finding.Finding, target backend.Source, epoch int) Elsewhere {
+	r := report{Subject: "the master's repository or another target", Epoch: epoch, Renewed: today()}
+	r.addCopies(DamagedElsewhere, NotAbout(target, found))
+	return Elsewhere{r}
 }
 
-// ForwardElsewhere replaces the result of Elsewhere that is stored in a target.
-func ForwardElsewhere(ctx context.Context, target backend.Place, epoch int, kind finding.Kind) error {
-	r := report{Kind: kind, Subject: "the master's repository or another target", Epoch: epoch}
-	return r.store(ctx, target, path.Join(findingsDir, "source"+reportExt))
+// NotAbout returns some findings without the reports of damage in the files of one target.
+func NotAbout(target backend.Source, found []finding.Finding) []finding.Finding {
+	return slices.DeleteFunc(slices.Clone(found), func(f finding.Finding) bool {
+		return f.Kind == damagedTarget && f.Subject == subjectOf(target)
+	})
+}
+
+// IsDamaged reports whether any other copy is.
+func (e Elsewhere) IsDamaged() bool { return e.Kind != "" }
+
+// Forward replaces the report that is stored in a target. The zero value removes it.
+func (e Elsewhere) Forward(ctx context.Context, target backend.Place) error {
+	return e.store(ctx, target, path.Join(findingsDir, "source"+reportExt))
+}
+
+// Version identifies what Forward and e.Forward would store; "": there is no damage. It changes each day, so a report
+// that a target has lost comes back.
+func (e Elsewhere) Version(found []finding.Finding) string {
+	if !e.IsDamaged() && Summary(found) == "" {
+		return ""
+	}
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(e.encode(), LastFound(found).Unix())))
 }

@@ -34,17 +34,18 @@ func TestASummaryIsTheWorstDamageOfTheDatabase(t *testing.T) {
 func TestForwardedDamageStaysInTheTargetUntilItIsWithdrawn(t *testing.T) {
 	target := backend.Dir(t.TempDir())
 	master := finding.Master{Epoch: 1, Data: filepath.Join(t.TempDir(), "Data.fs")}
-	require.NoError(t, Forward(t.Context(), target, master, finding.DamagedObjects))
+	require.NoError(t, Forward(t.Context(), target, master, []finding.Finding{{Kind: finding.DamagedObjects}}))
 	require.Contains(t, kindsIn(t, Site{Repository: target}), finding.DamagedObjects)
 	require.Empty(t, Ask(t.Context(), target), "damage that came back to the master would keep itself alive")
 
-	require.NoError(t, Forward(t.Context(), target, master, ""))
+	require.NoError(t, Forward(t.Context(), target, master, nil))
 	require.Empty(t, kindsIn(t, Site{Repository: target}))
 }
 
 func TestAReportOfDamageElsewhereEndsWithItsEpoch(t *testing.T) {
 	target := backend.Dir(t.TempDir())
-	require.NoError(t, ForwardElsewhere(t.Context(), target, 1, DamagedElsewhere))
+	found := []finding.Finding{{Kind: finding.DamagedRepository}}
+	require.NoError(t, ElsewhereOf(found, target, 1).Forward(t.Context(), target))
 	for epoch, want := range map[int]kinds{1: {DamagedElsewhere}, 2: nil} {
 		newest := &history.Entry{Name: history.Name{Epoch: epoch}}
 		require.Equal(t, want, kindsIn(t, Site{Repository: target, Newest: newest}), "epoch %d", epoch)

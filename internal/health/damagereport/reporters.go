@@ -23,8 +23,9 @@ func (s *Standby) Report(ctx context.Context, to backend.Place, status repositor
 	r := summarize("the standby "+status.Host+":"+status.Data, slices.DeleteFunc(record.All(), needsNoOldBackup))
 	if record.Err() != nil {
 		r.Kind = finding.DamagedObjects
+		r.Parts = append(r.Parts, part{Kind: r.Kind})
 	}
-	if r == s.stored {
+	if r.equals(s.stored) {
 		return nil
 	}
 	err := r.store(ctx, to, path.Join(standbyDir, status.Node+reportExt))
@@ -34,26 +35,43 @@ func (s *Standby) Report(ctx context.Context, to backend.Place, status repositor
 	return err
 }
 
-// Collect stores in a repository what one of its targets knows of damage, and reports whether that retains all chains.
+// Collect stores in a repository what one of its targets knows of damage, and reports whether that awaits a repair.
 // id names the target in a file name, and epoch is that of the shipment. The report on an unreachable target stays.
 func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id string, epoch int) (bool, error) {
-	found, unread := recorded(ctx, target, finding.Master{Epoch: epoch})
-	name := path.Join(findingsDir, "target-"+id+reportExt)
+	found, unread := recorded(ctx, target, finding.Master{Epoch: epoch}, nil)
+	name := nameOfTarget(id)
 	if _, err := readReport(ctx, repo, name); unread == nil && !errors.Is(err, fs.ErrNotExist) {
 		var again []finding.Finding // a listing has no hash: one that is short must not clear a report
-		again, unread = recorded(ctx, target, finding.Master{Epoch: epoch})
-		found = append(found, again...)
+		again, unread = recorded(ctx, target, finding.Master{Epoch: epoch}, nil)
+		for _, f := range again {
+			if !slices.Contains(found, f) {
+				found = append(found, f)
+			}
+		}
 	}
 	if ctx.Err() != nil || errors.Is(unread, fault.Unreachable) {
 		return false, errors.Join(unread, ctx.Err())
 	}
 	found = withoutEchoes(found, epoch)
-	r := summarize(subjectOf(target), found)
-	if r.Epoch = epoch; r.Kind != finding.DamagedObjects && (unread != nil || slices.ContainsFunc(found, IsOfCopy)) {
-		r.Kind = damagedTarget
+	if unread != nil { // it has no time, so it may need any chain
+		found = append(found, finding.Finding{Kind: damagedTarget})
 	}
+	r := summarize(subjectOf(target), found)
+	r.addCopies(damagedTarget, found)
+	r.Epoch, r.Renewed = epoch, today()
 	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
 	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
+}
+
+func nameOfTarget(id string) string { return path.Join(findingsDir, "target-"+id+reportExt) }
+
+// Renew records that a job has tried to ship to a target, and has not got as far as Collect. So the report on a target
+// that is down does not lapse.
+func Renew(ctx context.Context, repo backend.Dir, id string) {
+	if r, err := readReport(ctx, repo, nameOfTarget(id)); err == nil && !r.Renewed.IsZero() {
+		r.Renewed = today()
+		_ = r.store(ctx, repo, nameOfTarget(id))
+	}
 }
 
 // DropEmptied removes the report in which release 1.0 has recorded that a copy was emptied. A whole round of the audit
@@ -70,11 +88,11 @@ func subjectOf(target backend.Source) string { return "the target " + target.Str
 // Ask returns what a target knows of damage now, as far as it can be read. It adds to the report of Collect, which may
 // be some minutes old, and does not replace it.
 func Ask(ctx context.Context, target backend.Source) []finding.Finding {
-	found, _ := recorded(ctx, target, finding.Master{})
+	found, _ := recorded(ctx, target, finding.Master{}, nil)
 	found = withoutEchoes(found, 0)
 	for i, f := range found {
 		if IsOfCopy(f) {
-			found[i].Kind = damagedTarget
+			found[i].Kind, found[i].Subject = damagedTarget, subjectOf(target)
 		}
 	}
 	return found

@@ -73,6 +73,7 @@ var (
 	LocksDue  = kind(Warning, fault.Stepf("run %s, and correct any error that it reports",
 		fault.Run("ship", "--target", Copy)))
 
+	Held        = Kind{Level: Warning} // expired chains; each hold has its own step
 	NoSpace     = kind(Critical, freeSpace)
 	NoInodes    = kind(Critical, fault.Text("remove files that are not needed; df -i shows the inodes of each disk"))
 	LongHistory = kind(Warning, fault.Stepf("retain fewer recovery points; to see what a prune could remove: %s",

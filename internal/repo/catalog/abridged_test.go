@@ -384,12 +384,13 @@ func TestAVerificationReadsTheEntriesOfOneOldChainAtATime(t *testing.T) {
 	}
 }
 
-func TestKnownDamageInAnAbridgedChainHoldsBackAPruneOnlyIfItStays(t *testing.T) {
+func TestKnownDamageInAnAbridgedChainHoldsItsNeighbourOnlyIfItStays(t *testing.T) {
 	v := restoretest.NewVault(t)
 	chains(v, rand.New(rand.NewPCG(1, 2)), 5, 3, false)
 	incs := v.Increments()
 	nameEnd(t, v.Repo, incs[8].Stamp, incs[10], incs[10].Entry.Lineage)
-	for damaged, stays := range map[int]bool{5: false, 9: true, 11: false, 13: true} {
+	// The chains begin at 0, 4, 8, 12 and 16. The name retains 8 to 10, and the policy 12 to 19.
+	for damaged, held := range map[int][]int{5: nil, 9: {4}, 13: {11}, 17: nil} {
 		dir := backend.Dir(t.TempDir())
 		require.NoError(t, os.CopyFS(string(dir), os.DirFS(string(v.Repo))))
 		restoretest.Overwrite(t, dir.Path(incs[damaged].File), 20, []byte("damage"))
@@ -400,9 +401,15 @@ func TestKnownDamageInAnAbridgedChainHoldsBackAPruneOnlyIfItStays(t *testing.T) 
 				retention.Options{Keep: retention.Keep{Last: 5}, CutChains: true, Now: v.Now})
 			return err
 		})
-		require.Equal(t, stays, err != nil, "%d: %v", damaged, err)
-		_, err = os.Stat(dir.Path(incs[0].File))
-		require.Equal(t, stays, err == nil, damaged)
+		if damaged == 17 {
+			require.ErrorIs(t, err, fault.Corrupt, "the newest chain")
+			continue
+		}
+		require.NoError(t, err, damaged)
+		for _, expired := range []int{0, 4, 11} {
+			_, err = os.Stat(dir.Path(incs[expired].File))
+			require.Equal(t, slices.Contains(held, expired), err == nil, "%d is damaged: %d", damaged, expired)
+		}
 	}
 }
 

@@ -17,6 +17,7 @@ const (
 	keyPatchReaders = "readers of patches"         // allReaders, or the obstacle
 	keyDamage       = "forwarded damage"           // a finding.Kind
 	keyCopyDamage   = "forwarded damage of copies" // an epoch
+	keyVersion      = "forwarded version"          // a hash
 	keyProvenAt     = "exclusive"                  // a time in RFC 3339
 	keyOtherHistory = "another history"            // a history.Rule
 	keySourceNoted  = "shipped-from"               // the first entry of an epoch, then the path of Data.fs
@@ -81,6 +82,12 @@ func IsCopyDamageForwarded(h hints.Hint, d CopyDamage) bool {
 
 // SetCopyDamageForwarded records that the target got a report about other copies.
 func SetCopyDamageForwarded(h *hints.Hint, d CopyDamage) { h.SetReason(keyCopyDamage, d.value()) }
+
+// ForwardedVersion identifies the details of the damage that was last reported to the target; "": there was none.
+func ForwardedVersion(h hints.Hint) string { return h.Told[keyVersion] }
+
+// SetForwardedVersion records the details of the damage that was reported to the target.
+func SetForwardedVersion(h *hints.Hint, version string) { h.SetReason(keyVersion, version) }
 
 // ExclusiveProvenAt returns when the exclusive creation of a bucket was last verified, or the zero time.
 func ExclusiveProvenAt(h hints.Hint) time.Time {

@@ -47,6 +47,7 @@ type Fact struct {
 type Copy struct {
 	Kind, Where, Has, Detail string
 	Evidence                 string
+	Holds                    []string
 	IsBehind                 bool
 	IsStuck                  bool // nothing arrives there, or from there
 }

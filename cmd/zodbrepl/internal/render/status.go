@@ -78,7 +78,19 @@ func LineRows(name string, s monitor.Status, now time.Time) []ui.Row {
 			rows = append(rows, ui.Row{Text: found})
 		}
 	}
+	rows = append(rows, holdRows(s, "  ", now)...)
 	return append(rows, packRows(s, "  ", now)...)
+}
+
+// holdRows show the holds, each with the ways to end it.
+func holdRows(s monitor.Status, indent string, now time.Time) (rows []ui.Row) {
+	for _, h := range s.Holds {
+		rows = append(rows, ui.Row{Label: indent + "hold", Text: h.Repository + ": " + h.Describe(now)})
+		for _, line := range ui.NextLines(h.Remedy) {
+			rows = append(rows, ui.Row{Label: indent + "to end it", Text: line})
+		}
+	}
+	return rows
 }
 
 // packRows show what the last pack has cost, and why the next one would get no patch.
@@ -217,6 +229,7 @@ func NodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []ui.Row)
 	if runs := runsText(s, now); runs != "" {
 		add("last run", "%s", runs)
 	}
+	rows = append(rows, holdRows(s, "", now)...)
 	rows = append(rows, packRows(s, "", now)...)
 	if d := s.Drill; d != nil && d.OK {
 		add("drill", "%s, of %s: recovered in %s", timeWithAge(d.Started, now), d.Repository,
