@@ -57,7 +57,7 @@ If another program has removed a full backup or a delta, the deltas after it
 cannot be recovered. They are kept, because the file may be restored, until
 they expire or you run prune --orphans. --quarantine-age also removes the
 directories that ship --anew has made; it removes single files only in a
-bucket or on the host of the repository. Neither option needs a --keep option.
+bucket or on the host of the repository. Neither option needs --keep.
 
 Run it after the backups, for instance once a day. If a run is killed, the
 next run continues its work.`,

@@ -80,7 +80,7 @@ func TestAHoldIsShownWarnedOfAndEnded(t *testing.T) {
 			s.run(0, "check")
 
 			s.nights(1, 1, "backup --full")
-			require.Regexp(t, `3 expired chains .* kept for 7d(.|\n)*--ignore-standbys`, s.run(1, "check"))
+			require.Regexp(t, `3 expired chains .* kept for 7 days(.|\n)*--ignore-standbys`, s.run(1, "check"))
 			s.run(0, "check --textfile out/check.prom")
 			require.Regexp(t, `zodbrepl_copy_held_bytes{.*kind="lag"} [1-9]`, string(s.read("out/check.prom")))
 			require.Equal(t, held[0].Since, s.holds()[0].Since)

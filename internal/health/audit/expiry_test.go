@@ -20,9 +20,11 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/audit"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/transport"
 )
 
 // newExpiringSite has a third chain, after a pack that has removed the first blob.
@@ -97,6 +99,20 @@ func TestOnlyALongerRetentionWaitsForAnAbsentCopy(t *testing.T) {
 	require.NoError(t, os.RemoveAll(string(s.Shipped)))
 	require.False(t, s.prunes(true))
 	require.True(t, s.prunes(false))
+}
+
+func TestACopyThatIsDownHoldsOnlyTheChainsThatItIsNotKnownToHave(t *testing.T) {
+	s := newExpiringSite(t)
+	_, err := transport.Ship(t.Context(), shipment(s.Repo, s.Shipped))
+	require.NoError(t, err)
+	for range 2 {
+		s.CommitBlobs(902)
+		require.NoError(t, s.G.Pack(s.G.LastTID()))
+		s.Backup(s.BackingUpBlobs)
+	}
+	s.Copies[1].Err = fault.Unreachable
+	require.False(t, s.prunes(true))
+	require.Equal(t, 2, len(s.files(s.own, `\.fsz$`)))
 }
 
 func TestOnlyALongerRetentionIsReadWithoutALimit(t *testing.T) {
