@@ -103,12 +103,14 @@ func TestOnlyALongerRetentionWaitsForAnAbsentCopy(t *testing.T) {
 
 func TestACopyThatIsDownHoldsOnlyTheChainsThatItIsNotKnownToHave(t *testing.T) {
 	s := newExpiringSite(t)
-	_, err := transport.Ship(t.Context(), shipment(s.Repo, s.Shipped))
-	require.NoError(t, err)
-	for range 2 {
+	for i := range 3 {
 		s.CommitBlobs(902)
 		require.NoError(t, s.G.Pack(s.G.LastTID()))
 		s.Backup(s.BackingUpBlobs)
+		if i == 0 {
+			_, err := transport.Ship(t.Context(), shipment(s.Repo, s.Shipped))
+			require.NoError(t, err)
+		}
 	}
 	s.Copies[1].Err = fault.Unreachable
 	require.False(t, s.prunes(true))
