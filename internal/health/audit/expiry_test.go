@@ -114,7 +114,7 @@ func TestACopyThatIsDownHoldsOnlyTheChainsThatItIsNotKnownToHave(t *testing.T) {
 	}
 	s.Copies[1].Err = fault.Unreachable
 	require.False(t, s.prunes(true))
-	require.Equal(t, 2, len(s.files(s.own, `\.fsz$`)))
+	require.Equal(t, 3, len(s.files(s.own, `\.fsz$`)), "the chain that was shipped last has got a delta at the pack")
 }
 
 func TestOnlyALongerRetentionIsReadWithoutALimit(t *testing.T) {
