@@ -3,11 +3,15 @@ package monitor
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -18,6 +22,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/kernel"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
@@ -33,6 +38,7 @@ const (
 
 // disks is the state of the disks of the node itself.
 type disks struct {
+	nodeID    string   // see nodeID
 	exhausted []string // directories on a disk with fewInodes
 	dir       string   // the blob directory; "": none is known
 	blobs     error    // of that
@@ -40,6 +46,7 @@ type disks struct {
 
 // readDisks reads the inodes of the node's disks, and calls examine for its blob directory, unless dir is "".
 func (s *Status) readDisks(ctx context.Context, dir string, examine func() error) {
+	s.disks.nodeID = nodeID(s.Data)
 	s.disks.readInodes(filepath.Dir(s.Data))
 	if s.disks.dir = dir; dir == "" {
 		return
@@ -50,6 +57,19 @@ func (s *Status) readDisks(ctx context.Context, dir string, examine func() error
 		return d, nil
 	}, nil)
 	s.disks.blobs, s.disks.exhausted = cmp.Or(err, found.blobs), append(s.disks.exhausted, found.exhausted...)
+}
+
+// nodeID returns a text that is the same for all processes that see one Data.fs, also in different containers and
+// after a pack, and differs for any other Data.fs, also on a clone of the host. A boot changes it.
+// It returns "" if that is not known.
+func nodeID(data string) string {
+	path, err := filepath.EvalSymlinks(data)
+	boot := kernel.BootID()
+	var dir unix.Stat_t
+	if err != nil || boot == "" || unix.Stat(filepath.Dir(path), &dir) != nil {
+		return ""
+	}
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendln(nil, boot, dir.Dev, dir.Ino, filepath.Base(path))))
 }
 
 func (d *disks) readInodes(dir string) {

@@ -24,6 +24,7 @@ var metrics = []struct{ name, help string }{
 	{"zodbrepl_check_level", "Result of zodbrepl check: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN."},
 	{"zodbrepl_check_timestamp_seconds", "Time of the last zodbrepl check."},
 	{"zodbrepl_master", "1 if this host is the master of the database, 0 if it is a standby."},
+	{"zodbrepl_node_info", "An id of the Data.fs as a label, the same in each report about it until the next boot."},
 	{"zodbrepl_epoch", "Number of the epoch, which grows with each promotion."},
 	{"zodbrepl_success_timestamp_seconds", "Start time of the last successful run of an operation."},
 	{"zodbrepl_success_duration_seconds", "Duration of the last successful run of an operation."},
@@ -149,6 +150,9 @@ func (m Metrics) SetStatus(storage string, s Status, v Verdict) {
 	isMaster := s.Role != string(node.Standby)
 	if s.Data != "" { // else the host has only a repository
 		m.setNode(storage, isMaster, s.Epoch, s.Condition.Name, s.Size, s.LastTime)
+	}
+	if id := s.disks.nodeID; id != "" {
+		m.set("zodbrepl_node_info", 1, "storage", storage, "node_id", id)
 	}
 	for _, f := range slices.Backward(s.Findings) { // the deepest of a kind is set last
 		m.set("zodbrepl_finding_timestamp_seconds", float64(max(f.Found.Unix(), 0)), "storage", storage,

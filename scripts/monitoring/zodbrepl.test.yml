@@ -90,3 +90,122 @@ tests:
         exp_samples:
           - {labels: '{alertname="ZodbreplStandbyUnhealthy", instance="bms2:8001"}', value: 1}
           - {labels: '{alertname="ZodbreplWatchDown", instance="bms3:8001"}', value: 1}
+
+  - name: one master with three reports under different names has one alert for each problem
+    interval: 1m
+    input_series:
+      - {series: 'zodbrepl_master{storage="main", job="node", instance="bms1:9100"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="node", instance="bms1:9100"}', values: '2x20'}
+      - {series: 'zodbrepl_node_info{storage="main", job="node", instance="bms1:9100", node_id="a"}', values: '1x20'}
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl", instance="db1:8002"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl", instance="db1:8002"}', values: '2x20'}
+      - series: 'zodbrepl_node_info{storage="main", job="zodbrepl", instance="db1:8002", node_id="a"}'
+        values: '1x20'
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl-serve", instance="db:8000"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl-serve", instance="db:8000"}', values: '2x20'}
+      - series: 'zodbrepl_node_info{storage="main", job="zodbrepl-serve", instance="db:8000", node_id="a"}'
+        values: '1x20'
+      - series: 'zodbrepl_success_timestamp_seconds{storage="main", job="node", instance="bms1:9100", operation="ship"}'
+        values: '-90000x20'
+      - series: 'zodbrepl_success_timestamp_seconds{storage="main",job="zodbrepl",instance="db1:8002",operation="ship"}'
+        values: '-90000x20'
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ZodbreplCritical", instance="bms1:9100"}', value: 1}
+          - {labels: '{alertname="ZodbreplBackupStopped", instance="bms1:9100"}', value: 1}
+
+  - name: a report with another level is not hidden
+    interval: 1m
+    input_series:
+      - {series: 'zodbrepl_master{storage="main", job="node", instance="bms1:9100"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="node", instance="bms1:9100"}', values: '1x20'}
+      - {series: 'zodbrepl_node_info{storage="main", job="node", instance="bms1:9100", node_id="a"}', values: '1x20'}
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl", instance="bms1:8002"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl", instance="bms1:8002"}', values: '2x20'}
+      - series: 'zodbrepl_node_info{storage="main", job="zodbrepl", instance="bms1:8002", node_id="a"}'
+        values: '1x20'
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl-serve", instance="bms1:8000"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl-serve", instance="bms1:8000"}', values: '1x20'}
+      - series: 'zodbrepl_node_info{storage="main", job="zodbrepl-serve", instance="bms1:8000", node_id="a"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ZodbreplWarning", instance="bms1:9100"}', value: 1}
+          - {labels: '{alertname="ZodbreplCritical", instance="bms1:8002"}', value: 1}
+
+  - name: one master of release 1.0 with two reports
+    interval: 1m
+    input_series:
+      - {series: 'zodbrepl_master{storage="main", job="node", instance="[fd00::1]:9100"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="node", instance="[fd00::1]:9100"}', values: '3x20'}
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl", instance="[fd00::1]:8002"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl", instance="[fd00::1]:8002"}', values: '3x20'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ZodbreplUnknown", instance="[fd00::1]:9100"}', value: 1}
+
+  - name: two masters in containers of one host, each with its own problem
+    interval: 1m
+    input_series:
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl", instance="docker:8002"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl", instance="docker:8002"}', values: '2x20'}
+      - series: 'zodbrepl_node_info{storage="main", job="zodbrepl", instance="docker:8002", node_id="a"}'
+        values: '1x20'
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl-serve", instance="docker:8000"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl-serve", instance="docker:8000"}', values: '2x20'}
+      - series: 'zodbrepl_node_info{storage="main", job="zodbrepl-serve", instance="docker:8000", node_id="b"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ZodbreplTwoMasters"}', value: 1}
+          - {labels: '{alertname="ZodbreplCritical", instance="docker:8002"}', value: 1}
+          - {labels: '{alertname="ZodbreplCritical", instance="docker:8000"}', value: 1}
+
+  - name: two masters of release 1.0 in containers of one host
+    interval: 1m
+    input_series:
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl", instance="docker:8002"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl", instance="docker:8002"}', values: '0x20'}
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl", instance="docker:8003"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl", instance="docker:8003"}', values: '0x20'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ZodbreplTwoMasters"}', value: 1}
+
+  - name: two masters of different releases, in different jobs
+    interval: 1m
+    input_series:
+      - {series: 'zodbrepl_master{storage="main", job="node", instance="bms1:9100"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="node", instance="bms1:9100"}', values: '0x20'}
+      - {series: 'zodbrepl_node_info{storage="main", job="node", instance="bms1:9100", node_id="a"}', values: '1x20'}
+      - {series: 'zodbrepl_master{storage="main", job="zodbrepl-serve", instance="bms2:8000"}', values: '1x20'}
+      - {series: 'zodbrepl_check_level{storage="main", job="zodbrepl-serve", instance="bms2:8000"}', values: '0x20'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ZodbreplTwoMasters"}', value: 1}
+
+  - name: serve and node_exporter have died, and another exporter is none of ours
+    interval: 1m
+    input_series:
+      - {series: 'up{job="zodbrepl-serve", instance="bms1:8000"}', values: '1x5 0x15'}
+      - {series: 'up{job="node", instance="bms2:9100"}', values: '1x5 0x15'}
+      - {series: 'zodbrepl_check_level{storage="main", job="node", instance="bms2:9100"}', values: '0x5 stale'}
+      - {series: 'up{job="node", instance="web:9100"}', values: '1x5 0x15'}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ZodbreplServeDown", instance="bms1:8000"}', value: 1}
+          - {labels: '{alertname="ZodbreplExporterDown", instance="bms2:9100"}', value: 1}
