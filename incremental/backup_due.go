@@ -185,5 +185,5 @@ func (r *run) mustHaveRoom(with codec.Codec) error {
 		return nil
 	}
 	return fault.New(nil, "%s has %d bytes free, and the full backup needs about %d", r.Repository, free, needed).
-		Remedy("free some space, for example with %s", fault.Run("prune"))
+		Remedy("%s", fault.FreeSpace(r.Repository))
 }

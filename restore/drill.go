@@ -22,6 +22,7 @@ import (
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/internal/zodb/salvage"
 	"zodbrepl/restore/node"
 )
@@ -32,6 +33,7 @@ type DrillOptions struct {
 	RecoverOptions
 	Place   backend.Place // the repository, which also gets the evidence
 	Scratch string        // a directory with room for the database and its blobs
+	Reserve int64         // bytes that must stay free in Scratch
 	Python  string        // that also opens the Data.fs, with ZODB; "": none
 	// AcceptDangling makes the references to missing objects that the drill finds no fault, now and later.
 	AcceptDangling bool
@@ -215,7 +217,7 @@ func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMom
 }
 
 // hasRoom fails unless the scratch directory has room for a recovery, and a tenth more for the index and what else
-// there is.
+// there is, besides the reserve.
 func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 	o.DryRun, o.Log = true, nil
 	r := newRecovery(o, d.Scratch)
@@ -223,7 +225,11 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 		return err
 	}
 	d.first = cmp.Or(d.first, r.catalog)
-	err := durable.RequireSpace(d.Scratch, (r.res.Size+r.res.BlobBytes)/10*11, "the drill")
+	who := "the drill"
+	if d.Reserve > 0 {
+		who += ", with a reserve of " + units.Bytes(d.Reserve) + " for the site,"
+	}
+	err := durable.RequireSpace(d.Scratch, (r.res.Size+r.res.BlobBytes)/10*11+d.Reserve, who)
 	if errors.Is(err, unix.ENOSPC) {
 		return fault.New(nil, "").Because(err).Remedy("give a directory with more free space: --scratch DIR")
 	}

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -28,7 +29,9 @@ type damageReporter struct {
 // file is sent only once.
 func (d *damageReporter) knownDamage(ctx context.Context, hint *hints.Hint) error {
 	record := finding.Open(ctx, "", d.route.target)
-	if f, ok := record.Get(finding.DamagedRepository); ok {
+	if f, ok := record.Get(finding.DamagedRepository); ok && errors.Is(f.Err(), fault.PutOff) {
+		return nil // check warns of it
+	} else if ok {
 		return fault.New(fault.Corrupt, "the target %s is damaged: %s", d.route.where, f.Problem).
 			Keeping("the new increments were sent").
 			Remedy("%s", fault.Run("repair", "-r", d.route.where, "--from", d.route.repo))

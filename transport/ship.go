@@ -57,6 +57,9 @@ type ShipOptions struct {
 	// BeforePlain is called, with one of Targets and with Log, before a target without a key gets its first data from
 	// this host and repository. Calls for different targets may overlap. nil: none.
 	BeforePlain func(target string, log *slog.Logger)
+	// BeforeAll is called, with one of Targets, before All sends anything to a target without a log. Its error ends
+	// the shipment to that target. Calls for different targets may overlap. nil: none.
+	BeforeAll func(ctx context.Context, target string, place backend.Place) error
 
 	onlyNewest bool // a target that lags gets no chain before the newest
 }

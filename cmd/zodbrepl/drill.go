@@ -11,6 +11,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -28,7 +29,9 @@ one. It checks every blob, the structure of the Data.fs and its index, and
 compares the Data.fs with the log and with the standbys that follow the
 repository. It examines every object as check-fs --objects does; with
 --python, ZODB also unpickles every object. Then drill removes the files. If
-DIR has too little free space, nothing is recovered.
+DIR has too little free space, nothing is recovered. Unless it runs at a
+terminal, it also leaves the reserve of a disk that has Data.fs or backups:
+min-free, and free space for the next full backup and for a pack.
 
 A reference to a missing object that the oldest backup has too is reported
 once, and then only counted. A new one fails every drill until it is
@@ -91,6 +94,7 @@ func runDrill(ctx context.Context, o *drillOptions, out *ui.Console) error {
 	tell, tellBlobs, done := out.SiteProgress("drill")
 	drill := restore.DrillOptions{Place: place, Scratch: o.scratch, Python: o.python, AcceptDangling: o.acceptDangling}
 	drill.CompleteCommand = o.Advisor().Complete
+	drill.Reserve = o.reserve(ctx, place, out)
 	drill.Jobs, drill.Log, drill.Progress = o.Jobs, out.Logger(), tell
 	drill.Blobs = restore.BlobOptions{None: o.noBlobs, SkipMissing: o.skipMissingBlobs,
 		Progress: tellBlobs}
@@ -105,6 +109,17 @@ func runDrill(ctx context.Context, o *drillOptions, out *ui.Console) error {
 		return err // it proves nothing
 	}
 	return cmp.Or(err, out.Quietly(res, func(w io.Writer) { printDrill(w, res) }))
+}
+
+// reserve returns the bytes that a scheduled drill leaves free. One that a person runs at a terminal leaves none.
+func (o *drillOptions) reserve(ctx context.Context, place backend.Source, out *ui.Console) int64 {
+	if ui.IsTerminal(out.Stderr) {
+		return 0
+	}
+	s := o.DB.Reserve()
+	s.Newest = place
+	left, _ := s.At(ctx, o.scratch) // the drill reports a directory that it cannot use
+	return left.Total()
 }
 
 func printDrill(w io.Writer, d repository.Drill) {

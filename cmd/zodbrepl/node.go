@@ -50,7 +50,8 @@ func (o *nodeOptions) nodeFlags() []cli.Flag {
 		app.TextFlag(&o.maxCopyVerifyAge, "max-copy-verify-age", "", "WARNING when zodbrepl verify has made no "+
 			"progress in the repository or a target within `AGE`"+app.InMonths+". By default there is no limit"),
 		app.TextFlag(&o.minFree, "min-free", "1G",
-			"CRITICAL when a disk with a repository has less than `SIZE` free: 500M, 20G"),
+			"CRITICAL when a disk with a repository has less than `SIZE` free: 500M, 20G. The setting is also "+
+				"part of the reserve that healing, ship --all and drills leave"),
 		app.TextFlag(&o.minFreeFor, "min-free-for", "7d",
 			"WARNING when a disk with a repository will be full within `AGE`, at the growth rate of the last days"+
 				app.InMonths),

@@ -126,6 +126,7 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
 		Findings: true, Patches: o.patches, BeforePlain: o.WarnOfPlainText(o.DB.Targets...),
 		Configured: slices.ContainsFunc(o.DB.Targets, site.Settings{Targets: o.DB.Configured.Targets}.Has)}
+	shipment.BeforeAll = admitHistory(o.DB, repo)
 	results, err := ship(ctx, out, shipment)
 	if results == nil {
 		return nil, err

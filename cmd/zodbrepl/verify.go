@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -126,6 +127,9 @@ func runVerify(ctx context.Context, o *verifyOptions, out *ui.Console) error {
 	for tries := 0; tries < 3 && whole.heals(ctx, own); tries++ { // an entry hides its list, and a list its blobs
 		o.Data, o.maxTime = "", 0 // only a whole round clears the finding
 		own = o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
+	}
+	if own.repository != nil && errors.Is(whole.putOff, fault.PutOff) {
+		own.repository = whole.putOff
 	}
 	doc, damage, err := own.verifyDocument, own.data, own.repository
 	if doc.Partial = doc.Partial || own.isDataPartial; damage != nil && err != nil && doc.Repository != "" {

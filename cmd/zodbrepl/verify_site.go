@@ -79,7 +79,8 @@ type siteCheck struct {
 	unfilled   string        // the blob directory of a standby that does not have all blobs yet
 	standby    string        // the Data.fs of one
 	began      time.Time
-	healed     int // files of the repository
+	healed     int   // files of the repository
+	putOff     error // the damage of the repository, if all of it only waits for space
 }
 
 func (o *verifyOptions) wholeSite(out *ui.Console) (s *siteCheck, err error) {
@@ -124,7 +125,8 @@ func (s *siteCheck) heals(ctx context.Context, own ownCheck) bool {
 	before := s.healed
 	isDamaged := auditor.MayBeDamage(own.repository) && !own.blobs.IsOnlyFault
 	if s.MayWrite && (isDamaged || own.HasOmissions && len(own.faulty) > 0) {
-		s.healed += s.Heal(ctx, s.Copies[0], own.faulty).Healed
+		res := s.Heal(ctx, s.Copies[0], own.faulty)
+		s.healed, s.putOff = s.healed+res.Healed, res.Damage
 	}
 	return s.healed > before
 }

@@ -66,7 +66,7 @@ keep:
 # accept-new-host-key: true
 
 # When check is CRITICAL: a transaction of this age is missing from a repository, or a disk has less free space. The
-# limit for a standby is max-lag.
+# limit for a standby is max-lag. Healing, ship --all and scheduled drills also leave min-free.
 # max-age: 15m
 # min-free: 1G
 # WARNING when a disk will be full within this time, at the growth rate of the last days.

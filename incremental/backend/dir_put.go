@@ -239,7 +239,7 @@ func (d Dir) ExplainWrite(err error) error {
 	case errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT):
 		return fault.New(nil, "repository %s is full", d).Because(err).
 			Keeping("the published increments are unchanged").
-			Remedy("free some space on the file system of the repository")
+			Remedy("%s", fault.FreeSpace(d))
 	case errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS):
 		return denied(fault.New(nil, "repository %s cannot be written", d).
 			Keeping("the published increments are unchanged"), err,

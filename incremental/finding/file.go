@@ -31,6 +31,7 @@ type document struct {
 	Finding
 	Steps [][]string `json:"remedy_parts,omitempty"` // see fault.Step.Parts
 	storedExtent
+	IsPutOff bool `json:"is_put_off,omitempty"` // see fault.PutOff
 }
 
 // directory holds findings, each in a file KIND.DEPTH.RANDOM.json; see Kind.ext for the exception.
@@ -144,7 +145,7 @@ func (f *file) read(ctx context.Context) error {
 				"\"Findings\"")
 	}
 	f.Finding = doc.Finding.WithExtent(doc.extentAt(doc.Depth))
-	f.next = fault.FromParts(doc.Steps)
+	f.next, f.isPutOff = fault.FromParts(doc.Steps), doc.IsPutOff
 	return nil
 }
 
@@ -165,7 +166,7 @@ func (d directory) write(ctx context.Context, found Finding, ext string) (file, 
 }
 
 func (f Finding) marshal() ([]byte, error) {
-	b, err := json.MarshalIndent(document{Format, f, f.next.Parts(), storedExtentOf(f.extent)}, "", "  ")
+	b, err := json.MarshalIndent(document{Format, f, f.next.Parts(), storedExtentOf(f.extent), f.isPutOff}, "", "  ")
 	return append(b, '\n'), err
 }
 

@@ -1,6 +1,7 @@
 package finding
 
 import (
+	"errors"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -87,8 +88,9 @@ type Finding struct {
 	// It is 0 if packs may have removed them all. For AlteredData, a comparison must reach it to clear the finding.
 	TID filestorage.TID `json:"tid,omitzero"`
 
-	next   fault.Step
-	extent extent.Extent // see WithExtent
+	next     fault.Step
+	isPutOff bool          // see fault.PutOff
+	extent   extent.Extent // see WithExtent
 }
 
 // Master identifies the node that a finding in a repository is about: after a failover, another node may back up into
@@ -100,11 +102,18 @@ type Master struct {
 
 // New returns the finding for an error, with its next step.
 func New(kind Kind, depth Depth, subject string, err error) Finding {
-	return Finding{Kind: kind, Subject: subject, Depth: depth, Problem: fault.Line(err), next: fault.NextStep(err)}
+	return Finding{Kind: kind, Subject: subject, Depth: depth, Problem: fault.Line(err), next: fault.NextStep(err),
+		isPutOff: errors.Is(err, fault.PutOff)}
 }
 
 // Err returns the problem as an error with its next step.
-func (f Finding) Err() error { return fault.New(nil, "%s", f.Problem).Remedy("%s", f.next) }
+func (f Finding) Err() error {
+	err := fault.New(nil, "%s", f.Problem).Remedy("%s", f.next)
+	if f.isPutOff {
+		err.Kind = fault.PutOff
+	}
+	return err
+}
 
 // LeftOut returns the finding of a backup into a repository that was not given the blob directory.
 func LeftOut(repo string) Finding {

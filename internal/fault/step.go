@@ -17,6 +17,8 @@ type Command struct {
 	args string // each after a NUL, which no argument can contain; a string keeps the type comparable
 	// IsForMaster: this host cannot run it, and does not know the options of the one that can.
 	IsForMaster bool
+	// Freed is the copy of a command of OrPrune that is complete. No option may be added to it.
+	Freed string
 
 	// Creates is the repository of an IfNew, which has a text in place of a name and options.
 	Creates string
@@ -134,6 +136,7 @@ var placeholders = map[string]string{
 	"OTHER":        "the path or URL of that other copy: the master's repository, or another target",
 	"EMPTY-DIR":    "an empty directory",
 	"FILE":         "the path of a new file",
+	KeptCount:      "the number of the newest backups to keep; zodbrepl list shows them",
 	"MOMENT":       "the recovery point",
 	"RECOVERY.KEY": "the path of recovery.key: writer.key cannot decrypt",
 	"SSH-COMMAND":  "the command with which this host reaches that server",

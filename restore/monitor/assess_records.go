@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -35,6 +36,10 @@ func (a *assessment) assessRecords() {
 		switch {
 		case f.Kind.IsUnfinished():
 			a.assessUnfinished(f)
+			continue
+		case errors.Is(f.Err(), fault.PutOff):
+			kind := triage.NoSpace.Early().With(fault.NextStep(f.Err()))
+			a.Add(kind, f.Repository, "%s", f.Problem).Cause = "put off"
 			continue
 		case f.Kind == finding.DamagedData && i > 0 && a.Findings[i-1].Kind == f.Kind:
 			continue // a deeper examination has found the first damage

@@ -40,7 +40,7 @@ func TestTheProblemsFollowFromTheFacts(t *testing.T) {
 			s.Copies[target].setUnreadable(errors.New("away"), runBackup())
 			s.Copies[standby].Problem = "gap"
 		}, []string{"CRITICAL b:/Data.fs: gap", "UNKNOWN /target: away",
-			"WARNING /own: .* prune -r /own .*--dry-run"}},
+			"WARNING /own: .* prune -r /own --keep-last"}},
 		"the disk of a target is full": {func(s *facts) { s.Copies[target].Free = new(int64(1)) },
 			[]string{"CRITICAL /target: .* prune -r /target "}},
 		"no inodes": {func(s *facts) { s.disks.exhausted = []string{"/srv"} },

@@ -35,9 +35,11 @@ var allowed = []struct{ from, to string }{
 		"incremental/repository internal/fault internal/sys/clock internal/sys/nodename"},
 	{"internal/health/extent", "internal/fault"},
 	{"internal/health/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
-		"incremental/hints incremental/history incremental/repository"},
+		"incremental/finding incremental/hints incremental/history incremental/repository"},
 	{"internal/health/holds", "incremental/backend incremental/finding incremental/history incremental/repository " +
 		"internal/fault internal/repo/catalog internal/text/units"},
+	{"internal/health/reserve", "incremental/backend incremental/hints incremental/history incremental/repository " +
+		"internal/fault internal/repo/layers internal/sys/diskspace internal/sys/timeout internal/text/units"},
 	{"internal/health/triage", "internal/fault"},
 	{"internal/notify", "internal/fault internal/notify/hook internal/sys/clock internal/sys/nodename " +
 		"internal/text/plain"},

@@ -167,7 +167,8 @@ func (r *request) explain(f *failure) error {
 		e = fault.New(layers.ErrFrozen, "%s is in a storage class that needs a restore", path).
 			Remedy("restore the objects with the tools of the store, and remove the lifecycle rule that moved them")
 	case f.status == http.StatusInsufficientStorage || strings.Contains(f.code, "QuotaExceeded"):
-		e = fault.New(nil, "target %s is full", b).Remedy("free some space in the store, or raise the quota")
+		e = fault.New(nil, "target %s is full", b).
+			Remedy("free some space in the store, or raise the quota%s", fault.OrPrune(b))
 	case f.lostUpload():
 		e = fault.New(layers.ErrSendAgain,
 			"the upload of %s was aborted or changed by another host, or by a lifecycle rule", path).

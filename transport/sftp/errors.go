@@ -80,8 +80,8 @@ func (t *Target) explainFailure(ctx context.Context, cause error) error {
 		v, err = s.disk(ctx, t.remote.Path)
 	}
 	if err != nil {
-		return e.Remedy("the server gives no reason; check whether the disk there is full, a quota used up, or the " +
-			"mount read-only")
+		return e.Remedy("the server gives no reason; check whether the disk there is full, a quota used up, or the "+
+			"mount read-only%s", fault.OrPrune(t))
 	}
 	const readOnly = 1
 	switch {
@@ -90,8 +90,8 @@ func (t *Target) explainFailure(ctx context.Context, cause error) error {
 			Remedy("mount that file system read-write on the server")
 	case v.Bavail*v.Frsize < 16*packet || v.Files > 0 && v.Favail == 0:
 		return fault.New(nil, "target %s is full", t).Because(cause).Keeping(putResumes).
-			Remedy("free some space on the disk of the target")
+			Remedy("%s", fault.FreeSpace(t))
 	}
-	return e.Remedy("the disk there has %s free; check the quota and the log of the server",
-		units.Bytes(int64(v.Bavail*v.Frsize)))
+	return e.Remedy("the disk there has %s free; check the quota and the log of the server%s",
+		units.Bytes(int64(v.Bavail*v.Frsize)), fault.OrPrune(t))
 }

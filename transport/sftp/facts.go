@@ -8,6 +8,7 @@ import (
 	"github.com/pkg/sftp"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/sys/diskspace"
 )
 
 // Facts implements backend.Place.
@@ -48,6 +49,24 @@ func (t *Target) Facts(ctx context.Context, name string) (f backend.Facts, err e
 		return nil
 	})
 	return f, t.explain(ctx, err)
+}
+
+// Disk returns the size and the free space of the server's disk, or the zero value if the server does not report them.
+func (t *Target) Disk(ctx context.Context) (disk diskspace.Disk, err error) {
+	err = t.withSession(ctx, func(ctx context.Context, s *session) error {
+		if !s.statVFS {
+			return nil
+		}
+		v, err := s.disk(ctx, t.remote.Path)
+		if err == nil {
+			disk = diskspace.Disk{Size: int64(v.Blocks * v.Frsize), Free: int64(v.Bavail * v.Frsize), Files: -1}
+		}
+		return err
+	})
+	if errors.As(err, new(*sftp.StatusError)) { // it announces the extension, and refuses it
+		return diskspace.Disk{}, nil
+	}
+	return disk, t.explain(ctx, err)
 }
 
 // disk returns the room on the server's disk. A server without statvfs@openssh.com is an error.

@@ -33,6 +33,7 @@ import (
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/health/reserve"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
@@ -41,11 +42,12 @@ import (
 
 // Site is what the audit of one copy may use.
 type Site struct {
-	Repository backend.Dir // the master's own, which has the records
-	Copies     []Copy      // that may have a lost file, in the order in which they are asked
-	Others     *Others     // are asked after them; nil: none
-	Blobs      string      // the live blob directory, which is asked too; "": none
-	MayWrite   bool        // this host backs up or ships into the copy
+	Repository backend.Dir  // the master's own, which has the records
+	Copies     []Copy       // that may have a lost file, in the order in which they are asked
+	Others     *Others      // are asked after them; nil: none
+	Blobs      string       // the live blob directory, which is asked too; "": none
+	MayWrite   bool         // this host backs up or ships into the copy
+	Reserve    reserve.Site // of which the audit itself adds the copies
 	Log        *slog.Logger
 }
 
@@ -114,6 +116,7 @@ type run struct {
 	written    map[string]int   // how often each file was restored
 	progress   int              // grows with each of those that may help
 	firstFile  string
+	space      healingSpace
 	unreadable sync.Map              // the copies that are not asked again
 	unasked    atomic.Pointer[error] // see handOver
 	// isDonorAway: one has failed in a way that may pass, such as a directory that is not mounted.
@@ -124,7 +127,7 @@ type run struct {
 func (s Site) newRun(ctx context.Context, c Copy, d auditstate.Depth) *run {
 	r := &run{Site: s, Copy: c, depth: d, of: auditstate.Of{Repository: s.Repository, Copy: c.Place.String()},
 		doubts: map[string]bool{}, verdicts: map[string]error{}, disputed: map[blob.ID]bool{},
-		written: map[string]int{}}
+		written: map[string]int{}, space: s.newSpace()}
 	r.now, _ = clock.Now() // the command has failed without it
 	r.now, r.record = r.now.UTC().Truncate(time.Second), r.of.Read(ctx, d)
 	return r
@@ -156,8 +159,10 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 	if rec.Tried, rec.Failure = r.now, ""; r.Failure != nil {
 		rec.Failure = fault.Line(r.Failure)
 	}
+	r.notePutOff()
 	if r.IsComplete {
 		if !rec.Round.HasFault {
+			r.removeKept(ctx)
 			rec.Since, rec.IsPartial = rec.Round.Began, rec.Round.IsPartial
 		}
 		rec.Round = auditstate.Round{}

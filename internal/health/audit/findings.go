@@ -35,16 +35,19 @@ func (r *run) reportHealing(ctx context.Context) {
 	r.Log.Warn("lost or damaged files were restored", "repository", r.Place, "files", r.Healed, "file", r.firstFile,
 		"next", findCause)
 	h := auditstate.Healing{At: r.now, Files: r.Healed, First: r.firstFile}
-	if _, err := r.of.AddHealing(context.WithoutCancel(ctx), h, r.now.Add(-oneIncident)); err != nil {
+	if _, err := r.of.AddHealing(context.WithoutCancel(ctx), h, r.incidentBegan(ctx)); err != nil {
 		r.Log.Warn("cannot record that, so check does not notice repeated damage", "err", err)
 	}
 }
 
 // damage returns what is left, with the step that helps most.
 func (r *run) damage() error {
+	if err := r.putOffDamage(); err != nil {
+		return err
+	}
 	first, count := "", 0
 	for name, err := range r.verdicts {
-		if err != nil {
+		if err != nil && !r.isPutOff(name) {
 			first, count = min(cmp.Or(first, name), name), count+1
 		}
 	}
@@ -68,10 +71,7 @@ func (r *run) damage() error {
 	case r.obstacle != nil:
 		text, next = text+"; it was not restored: "+fault.Line(r.obstacle), fault.NextStep(r.obstacle)
 	case r.heir != "" && !errors.Is(cause, layers.ErrFrozen):
-		var key []any
-		if r.isSealed() {
-			key = []any{"--key", "RECOVERY.KEY"}
-		}
+		key := r.recoveryKey()
 		text += fmt.Sprintf("; no other copy can repair that, but the chains from %s on are not affected", r.heir)
 		next = fault.Stepf("if you can put the file back into any copy, do so, and run: %s\n"+
 			"otherwise remove the backups that depend on a missing file: %s",
@@ -116,7 +116,7 @@ func (r *run) foundByOthers(ctx context.Context) string {
 func (r *run) recordFindings(ctx context.Context) error {
 	r.Damage = r.damage()
 	crashpoint.At(ctx, "entries noted")
-	return cmp.Or(r.unnoted, r.settleFindings(ctx))
+	return cmp.Or(r.unnoted, r.settleFindings(ctx), r.restateFindings(ctx))
 }
 
 // noteChanges tells other commands what only this host's records show. The note stays while the log has any problem.

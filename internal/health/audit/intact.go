@@ -43,7 +43,7 @@ func (s Site) Read(ctx context.Context, c Copy, b Budget) Result {
 	})
 }
 
-// Heal puts back the files of a copy that a verification has complained of. It changes no finding.
+// Heal puts back the files of a copy that a verification has complained of. It clears no finding.
 func (s Site) Heal(ctx context.Context, c Copy, files []string) Result {
 	r := s.newRun(ctx, c, auditstate.Intact)
 	for _, name := range files {
@@ -51,6 +51,10 @@ func (s Site) Heal(ctx context.Context, c Copy, files []string) Result {
 	}
 	if r.Failure = r.mustBeMounted(ctx); r.Failure == nil {
 		_, r.Failure = r.settle(ctx)
+	}
+	if r.Failure == nil {
+		r.Damage = r.putOffDamage()
+		r.Failure = r.restateFindings(ctx)
 	}
 	r.reportHealing(ctx)
 	return r.Result

@@ -34,21 +34,37 @@ func (r *run) restore(ctx context.Context, f heal.File) (obstacle error) {
 	}
 	check := func(src backend.Source) error { return f.Check(ctx, src) }
 	for _, src := range sources {
-		err := check(src)
-		if r.failed(src, err); heal.IsLost(err) {
+		isThere, err := r.restoreFrom(ctx, src, f, check)
+		if !isThere {
 			continue
-		} else if err == nil {
-			err = r.healer(src).Replace(ctx, f.Name, check)
 		}
 		if err == nil {
 			return check(r.Place)
 		}
-		obstacle = cmp.Or(obstacle, err)
+		if obstacle == nil || isShortage(err) { // that donor has the file
+			obstacle = err
+		}
 	}
 	for _, c := range r.donors(false) {
 		obstacle = cmp.Or(obstacle, c.Err)
 	}
 	return cmp.Or(obstacle, errNoCopy)
+}
+
+// restoreFrom replaces a file by that of a donor, unless the donor has lost it too.
+func (r *run) restoreFrom(ctx context.Context, src backend.Source, f heal.File,
+	check func(backend.Source) error) (isThere bool, _ error) {
+	release, err := r.claim(ctx, src, f)
+	if err != nil {
+		return !heal.IsLost(err), err
+	}
+	defer release()
+
+	err = check(src)
+	if r.failed(src, err); err != nil {
+		return !heal.IsLost(err), err
+	}
+	return true, r.healer(src).Replace(ctx, f.Name, check)
 }
 
 // unstack replaces the patches that rest on damage which is left: see heal.Run.Unstack.
@@ -71,9 +87,14 @@ func (r *run) unstack(ctx context.Context, s *survey) error {
 	for _, src := range r.sources(false) {
 		h := r.healer(src)
 		h.Restored = r.restored
-		err := h.Unstack(ctx, lost)
-		r.failed(src, err)
-		r.hinder(err)
+		h.Claim = func(f heal.File) (func(), error) { return r.claim(ctx, src, f) }
+		switch err := h.Unstack(ctx, lost); {
+		case !isShortage(err):
+			r.failed(src, err)
+			r.hinder(err)
+		case r.space.shortage == nil: // else the base is put off for the same reason
+			r.hinder(err)
+		}
 	}
 	return ctx.Err()
 }

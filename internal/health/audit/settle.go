@@ -133,6 +133,11 @@ func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
 		clear(r.verdicts)
 		return ctx.Err()
 	}
+	if mayWrite {
+		if err := r.planSpace(ctx, s, needed); err != nil {
+			return err
+		}
+	}
 	type outcome struct{ damage, obstacle error }
 	isBare := slices.ContainsFunc(needed, isBlob) && r.hasBareStore(ctx, s)
 	judge := func(ctx context.Context, f heal.File) (o outcome) {
@@ -161,6 +166,7 @@ func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
 		case o.damage != nil && o.obstacle == nil:
 			o.damage = nil
 			r.restored(f.Name)
+		case r.putsOff(f, o.obstacle):
 		case o.obstacle != errNoCopy:
 			r.hinder(o.obstacle)
 		}

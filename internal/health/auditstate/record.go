@@ -50,6 +50,8 @@ type Record struct {
 	Reported string `json:"reported,omitempty"`
 	// IsPostponed: the copy was emptied, and a round is due as soon as a person has cleared that warning.
 	IsPostponed bool `json:"is_postponed,omitempty"`
+	// PutOff is since when rounds have left files for lack of space; zero: the last one has left none.
+	PutOff time.Time `json:"put_off_since,omitzero"`
 	// NeedsKey: that round had recovery.key. Only 1.0 sets it, since its findings do not say that themselves.
 	NeedsKey bool `json:"needs_key,omitempty"`
 }

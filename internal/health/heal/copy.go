@@ -3,14 +3,12 @@ package heal
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"io"
 	"io/fs"
 	"math"
 	"os"
 	"path"
-	"path/filepath"
 	"strings"
 
 	"zodbrepl/incremental/backend"
@@ -50,9 +48,6 @@ func (r *Run) copy(ctx context.Context, name string, f *os.File, check func(back
 	})
 }
 
-// KeptDir has the files of a repository that were replaced, as they were stored. Only a person removes them.
-const KeptDir = "damaged"
-
 // maxKept is how much is kept of a file that holds no data, such as an entry. A damaged inode may claim terabytes.
 const maxKept = 64 << 20
 
@@ -66,7 +61,7 @@ func (r *Run) keep(ctx context.Context, name string) error {
 		return nil
 	}
 	defer crashpoint.At(ctx, "file kept")
-	kept := KeptDir + "/" + strings.ReplaceAll(name, "/", "_") + "." + strings.ToLower(rand.Text()[:8])
+	kept := keptName(name)
 	// Any other name must never be free: another host would take it for the end of the log, or for a dropped name.
 	_, isLarge := repository.ParseFileName(name)
 	limit := int64(maxKept)
@@ -94,8 +89,8 @@ func (r *Run) keep(ctx context.Context, name string) error {
 
 // open returns a file for random access.
 func (r *Run) open(ctx context.Context, src backend.Source, name string) (*os.File, error) {
-	if where := src.String(); filepath.IsAbs(where) {
-		return backend.Dir(where).OpenAt(ctx, name)
+	if isLocal(src) {
+		return backend.Dir(src.String()).OpenAt(ctx, name)
 	}
 	return r.spool(ctx, src, name, math.MaxInt64)
 }

@@ -37,6 +37,9 @@ type Options struct {
 	// Ends and EndsOfFrom show which entries of the two have had other bytes; nil: none.
 	Ends, EndsOfFrom auditstate.Ends
 
+	// Claim is asked for the space of a whole file before Unstack reads it; nil: there is no limit.
+	Claim func(File) (release func(), err error)
+
 	DryRun   bool
 	Jobs     int              // pieces at once; 0: one for each core
 	Progress backend.Progress // nil: none

@@ -140,6 +140,15 @@ func (r *Run) Unstack(ctx context.Context, lost []string) error {
 
 func (r *Run) makeWhole(ctx context.Context, full repository.Increment) (ok bool, err error) {
 	f := DataOf(full)
+	if r.Claim != nil {
+		release, err := r.Claim(f)
+		if IsLost(err) {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+		defer release()
+	}
 	if err = f.Check(ctx, r.From); err == nil {
 		err = r.replace(ctx, f.Name, false, func(src backend.Source) error { return f.Whole().Check(ctx, src) })
 	}

@@ -34,7 +34,7 @@ var (
 	readWatchLog = fault.Text("check the log messages of watch")
 	checkMounts  = fault.Text("check whether a disk or mount of this host is unresponsive")
 	runDrill     = fault.Stepf("run %s, and check its output", fault.Run("drill"))
-	freeSpace    = fault.Stepf("free disk space; to see what a prune could remove: %s", tryPrune)
+	freeSpace    = fault.Stepf("free disk space%s", fault.OrPrune(Copy))
 )
 
 func kind(level Level, next fault.Step) Kind { return Kind{Level: level, Next: next} }

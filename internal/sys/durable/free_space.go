@@ -1,6 +1,8 @@
 package durable
 
 import (
+	"io/fs"
+
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/internal/fault"
@@ -19,5 +21,14 @@ func RequireSpace(dir string, need int64, who string) error {
 		return nil
 	}
 	has, needs := units.CompareBytes(disk.Free, need)
-	return fault.New(nil, "%s has %s free, but %s needs %s", dir, has, who, needs).Because(unix.ENOSPC)
+	return fault.New(nil, "%s has %s free, but %s needs %s", dir, has, who, needs).Because(noSpace(dir))
+}
+
+// noSpace is unix.ENOSPC in a directory that the message has named already.
+type noSpace string
+
+func (noSpace) Error() string { return unix.ENOSPC.Error() }
+
+func (dir noSpace) Unwrap() error {
+	return &fs.PathError{Op: "write", Path: string(dir), Err: unix.ENOSPC}
 }

@@ -47,6 +47,7 @@ var notation = map[string]string{
 	"<random>":     `[0-9A-Za-z]+`,
 	"<repository>": `[^/]+`,
 	"<stamp>":      stampPattern,
+	"<yyyymmdd>":   `\d{8}`,
 	"<tid>":        `[0-9a-f]{16}`,
 
 	// Directories match literally: see nameOnPage.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 )
 
@@ -31,6 +32,8 @@ type Advisor struct {
 	// Recovery has the options of a recovery that has failed. A suggested recovery repeats them: without one of them
 	// it would write another recovery point, or to another place. nil: the run is no recovery.
 	Recovery *RecoveryAdvice
+
+	open func(context.Context, site.Address) (backend.Place, error) // for the prune that frees space
 }
 
 // RecoveryAdvice has the options that say what a recovery writes.
@@ -53,6 +56,9 @@ func (c *Common) AdvisorFor(data string) Advisor {
 		MayBeNew:        c.Use.Has(site.Ships | site.Follows | site.Observes | site.Configures),
 		Known:           sync.OnceValue(func() site.Known { return db.Known(AdviceLimit) }),
 		Implied:         sync.OnceValue(db.Implied)}
+	a.open = func(ctx context.Context, where site.Address) (backend.Place, error) {
+		return c.OpenBriefly(ctx, where, nil, slog.New(slog.DiscardHandler))
+	}
 	if c.ConfigPath != DefaultConfig && c.ConfigPath != os.Getenv("ZODBREPL_CONFIG") {
 		a.Config = site.Absolute(c.ConfigPath)
 	}
@@ -80,13 +86,20 @@ func (a Advisor) Explain(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fault.New(nil, "").Because(err).Remedy("%s", fault.Advice(err).Map(a.Complete))
+	return fault.New(nil, "").Because(err).Remedy("%s", a.withPrunes(fault.Advice(err), err).Map(a.Complete))
 }
 
 // Complete gives a command the options that it needs. Only a value that this host cannot know remains a placeholder.
 func (a Advisor) Complete(suggested fault.Command) fault.Command {
 	if suggested.Creates != "" {
 		return a.ifNew(suggested)
+	}
+	if where := suggested.Frees(); where != "" {
+		if suggested.Freed == "" {
+			suggested = a.freeing(where)
+			suggested.Freed = where
+		}
+		return suggested
 	}
 	c := FindCommand(suggested.Name)
 	if c == nil || c.OwnShortHelp != "" {
@@ -213,16 +226,18 @@ type advising struct {
 // Handle implements slog.Handler.
 func (h advising) Handle(ctx context.Context, r slog.Record) error {
 	var step fault.Step
+	var failure error
 	completed := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	for a := range r.Attrs {
 		switch v := a.Value.Any().(type) {
 		case error:
-			step = fault.NextStep(v)
+			step, failure = fault.NextStep(v), v
 		case fault.Step:
 			step = v
 		}
 		if a.Key == "next" && a.Value.String() == step.String() {
-			a.Value = slog.StringValue(step.Map(h.of.Advisor().Complete).String())
+			advisor := h.of.Advisor()
+			a.Value = slog.StringValue(advisor.withPrunes(step, failure).Map(advisor.Complete).String())
 		}
 		completed.AddAttrs(a)
 	}

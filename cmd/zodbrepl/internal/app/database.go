@@ -63,6 +63,8 @@ func (v *Values) setDatabase() (err error) {
 	_, of.TargetsError = Setting{Name: "targets"}.variable()
 	key, _ := Setting{Name: "key"}.variable() // a command that uses it has refused a wrong one
 	of.EnvironmentKey = cmp.Or(key.Values...)
+	_, minFree := Setting{Name: "min-free"}.InEnvironment()
+	of.EnvMinFree = cmp.Or(minFree...)
 	if c.File != nil {
 		s, _ := c.File.storage(c.Storage) // it was read a moment ago
 		of.Selected = new(site.Of(s))

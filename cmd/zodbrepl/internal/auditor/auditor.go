@@ -178,6 +178,7 @@ func InBackground(ctx context.Context, turn func(context.Context)) (stop func())
 // OpenSite returns a repository and its targets, in this order. None is connected to before it is needed.
 func OpenSite(db site.Database, repo backend.Dir, targets []site.Address, to transport.Options) audit.Site {
 	s := audit.Site{Repository: repo, Log: to.Log, Copies: []audit.Copy{{Place: repo, Dir: string(repo), IsOwn: true}}}
+	s.Reserve = db.Reserve()
 	for _, where := range targets {
 		s.Copies = append(s.Copies, openCopy(where, to))
 	}

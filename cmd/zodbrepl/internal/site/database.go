@@ -48,7 +48,7 @@ func (u Use) Has(uses Use) bool { return u&uses != 0 }
 // Settings say where a database is. They are those of the file, of the environment or of a command's options.
 type Settings struct {
 	Name, Data, Blobs, Key string
-	NodeName               string
+	NodeName, MinFree      string
 	Repository, From       Address
 	Targets                []Address // nil: not set
 }
@@ -58,7 +58,7 @@ func Of(s config.Storage) Settings {
 	one := func(name string) string { return cmp.Or(s.Settings[name].Values...) }
 	return Settings{Name: s.Name, Data: one("data"), Blobs: one("blobs"), Key: one("key"), NodeName: one("node-name"),
 		Repository: Parse(one("repository")), From: Parse(one("from")),
-		Targets: ParseAll(s.Settings["targets"].Values)}
+		Targets: ParseAll(s.Settings["targets"].Values), MinFree: one("min-free")}
 }
 
 // Addresses returns the repositories that the database backs up to, ships to, or follows.
@@ -94,6 +94,7 @@ type Sources struct {
 	Selected       *Settings // the database of the file; nil: there is no file, or the command line has turned it off
 	Environment    Settings
 	EnvironmentKey string // also if the environment has no database
+	EnvMinFree     string // min-free in the environment
 	TargetsError   error  // why the targets in the environment are not known
 	// File returns the databases of the file at Path, also if it is turned off. It is called only if they matter.
 	File func() ([]Settings, error)

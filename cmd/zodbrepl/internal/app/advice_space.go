@@ -1,0 +1,161 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/diskspace"
+	"zodbrepl/internal/sys/timeout"
+)
+
+// withPrunes returns the next step of an error, which may be nil. If that is about space, it adds a prune for each
+// copy on a full disk, whichever function has given the error its step.
+func (a Advisor) withPrunes(step fault.Step, err error) fault.Step {
+	var full []string
+	for _, cause := range causesOf(err) {
+		full = append(full, prunedBy(fault.NextStep(cause))...)
+		if path := unwritten(cause); path != "" {
+			full = append(full, a.copiesAt(path)...)
+		}
+	}
+
+	for _, where := range full {
+		if !slices.ContainsFunc(site.ParseAll(prunedBy(step)), site.Parse(where).Is) {
+			step = fault.Stepf("%s%s", step, fault.OrPrune(where))
+		}
+	}
+	return step
+}
+
+// causesOf returns an error and all that it wraps or joins.
+func causesOf(err error) []error {
+	all := []error{err}
+	switch e := err.(type) {
+	case nil:
+		return nil
+	case interface{ Unwrap() error }:
+		all = append(all, causesOf(e.Unwrap())...)
+	case interface{ Unwrap() []error }:
+		for _, cause := range e.Unwrap() {
+			all = append(all, causesOf(cause)...)
+		}
+	}
+	return all
+}
+
+// prunedBy returns the copies in which a step frees space.
+func prunedBy(step fault.Step) (copies []string) {
+	step.Map(func(c fault.Command) fault.Command {
+		if where := c.Frees(); where != "" {
+			copies = append(copies, where)
+		}
+		return c
+	})
+	return copies
+}
+
+// unwritten returns the path of an error of the system about space, and "" for any other error.
+func unwritten(err error) string {
+	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+		return ""
+	}
+	switch e := err.(type) {
+	case *fs.PathError:
+		return e.Path
+	case *os.LinkError:
+		return e.New
+	}
+	return ""
+}
+
+// copiesAt returns the copies on the file system of a path. A recovery gets none: it may still need their backups.
+func (a Advisor) copiesAt(path string) []string {
+	if a.Recovery != nil {
+		return nil
+	}
+	known := a.Known().Copies()
+	limit := timeout.Limit{Where: timeout.Path(path), After: AdviceLimit}
+	copies, _ := timeout.Get(context.Background(), limit, func() (copies []string, _ error) {
+		full, err := diskspace.At(path)
+		for dir := path; err != nil && dir != filepath.Dir(dir); full, err = diskspace.At(dir) {
+			dir = filepath.Dir(dir) // the file was removed, or never created
+		}
+		isOnIt := func(dir string) bool {
+			disk, unknown := diskspace.At(dir)
+			return err == nil && unknown == nil && disk.Device == full.Device
+		}
+		for _, c := range known {
+			if c.Dir != "" && (isOnIt(c.Dir) || isOnIt(filepath.Join(c.Dir, "blobs"))) {
+				copies = append(copies, c.String())
+			}
+		}
+		return copies, nil
+	}, nil)
+	return copies
+}
+
+// freeing completes the prune of fault.OrPrune. Its path turns the configured policy off. The rules in the URL and in
+// the environment would still keep more, so it leaves out the former and overrides the latter.
+func (a Advisor) freeing(where string) fault.Command {
+	address := site.Parse(withoutPolicy(spelledIn(a.Known(), site.Parse(where)).String()))
+	var count any = fault.KeptCount
+	if n, err := a.countToKeep(address); err == nil && n == 0 {
+		return fault.Words("no prune can do that now, since the newest backup needs all the others")
+	} else if err == nil {
+		count = n
+	}
+
+	d := newDraft(FindCommand("prune"), fault.Run("prune", "-r", address, "--keep-last", count).Args())
+	for _, s := range Settings {
+		_, values := s.InEnvironment()
+		if isSet := values != nil || os.Getenv("ZODBREPL_STORAGE") != ""; isSet && strings.HasPrefix(s.Name, "keep-") {
+			d.add(s.Name, leastOf(s.Name))
+		}
+	}
+	a.addAccess(d, a.Known().For(d.Use), false)
+	d.add("node-name", a.nodeName)
+	return d.line()
+}
+
+// leastOf returns the value with which a rule of retention keeps least.
+func leastOf(rule string) string {
+	if rule == "keep-within" {
+		return "1min"
+	}
+	return "0"
+}
+
+// withoutPolicy returns a path or URL without its rules of retention.
+func withoutPolicy(where string) string {
+	base, query, _ := strings.Cut(where, "?")
+	if query == "" || !strings.Contains(base, "://") {
+		return where
+	}
+	isRule := func(option string) bool { return strings.HasPrefix(option, "keep-") }
+	options := slices.DeleteFunc(strings.Split(query, "&"), isRule)
+	return strings.TrimSuffix(base+"?"+strings.Join(options, "&"), "?")
+}
+
+func (a Advisor) countToKeep(where site.Address) (int, error) {
+	if a.open == nil {
+		return 0, errors.ErrUnsupported
+	}
+	ctx, cancel := clock.Within(context.Background(), ShortPatience)
+	defer cancel()
+	place, err := a.open(ctx, a.db.AsSource(where))
+	if err != nil {
+		return 0, err
+	}
+	defer place.Close()
+	return catalog.CountToKeep(ctx, place)
+}
