@@ -157,7 +157,7 @@ func (r *run) objectToLoss(ctx context.Context, s *survey, e Expiry) (objection,
 		if r.verdicts[f.Name] == nil || !e.Goes(f.Name) {
 			continue
 		}
-		if err := f.Check(ctx, e.From); !heal.IsLost(err) || errors.Is(err, layers.ErrFrozen) {
+		if err := r.checkDonor(ctx, e.From, f.File); !heal.IsLost(err) || errors.Is(err, layers.ErrFrozen) {
 			r.hinder(err)
 			files = append(files, f.Name)
 		}

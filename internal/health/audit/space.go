@@ -146,6 +146,16 @@ func (r *run) isPutOff(name string) bool {
 	return ok && r.verdicts[name] != nil
 }
 
+// checkDonor returns nil if another copy has a lost file. For one that is put off the size must do, or each prune
+// would download it.
+func (r *run) checkDonor(ctx context.Context, src backend.Source, f heal.File) error {
+	if !r.isPutOff(f.Name) {
+		return f.Check(ctx, src)
+	}
+	_, err := f.CostFrom(ctx, src)
+	return err
+}
+
 // hasOtherProblem reports whether the last survey has a problem that no lost file of an older chain explains.
 func (r *run) hasOtherProblem() bool {
 	return r.last == nil || slices.ContainsFunc(r.last.problems, func(p repository.Problem) bool {
