@@ -44,7 +44,7 @@ type lockedRun struct {
 	chain        history.Name // the newest chain of the repository
 	isNew        bool         // the target was empty when the run began
 	hasResumed   bool         // the run has used bytes that an earlier run had left
-	isLive       bool         // a live backup ships again soon
+	isRepeated   bool         // a live backup or a timer ships again soon
 	findings     bool         // see ShipOptions.Findings
 }
 
@@ -175,7 +175,7 @@ func (l *locks) extend(ctx context.Context, at s3.Activity, run lockedRun) error
 			l.Begun = hints.LockPass{Since: at.Now, Head: head}
 			l.Reached = ""
 		}
-		canWait := run.isLive || holds(l.Done, lock.Renewal()+lock.Grace()/2)
+		canWait := run.isRepeated || holds(l.Done, lock.Renewal()+lock.Grace()/2)
 		if doubt, err = l.pass(ctx, run, history.Name{}, l.recorder(ctx, canWait)); errors.Is(err, errYielded) {
 			return doubt
 		} else if err != nil {

@@ -37,7 +37,9 @@ type ShipOptions struct {
 	Replaced bool
 	// Known: the journals in the targets are of a live backup that runs, and have nothing that the repository lacks.
 	Known bool
-	Blobs string // the blob directory of the live Data.fs, for what a person is told; "": it is not known
+	// IsRepeated: another shipment follows within minutes, so it can continue a long extension of object locks.
+	IsRepeated bool
+	Blobs      string // the blob directory of the live Data.fs, for what a person is told; "": it is not known
 	// Statuses reads the statuses of the standbys in any case. Otherwise they are read when something was shipped,
 	// every 10 minutes, and with Findings.
 	Statuses bool

@@ -188,7 +188,7 @@ func (s *shipment) renewLocks(ctx context.Context) error {
 		chain:      s.from.Chain,
 		isNew:      s.isNew,
 		hasResumed: s.files.resumed != 0,
-		isLive:     s.Known,
+		isRepeated: s.Known || s.IsRepeated,
 		findings:   s.Findings,
 	})
 	s.damage = failure

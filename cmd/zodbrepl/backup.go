@@ -148,7 +148,7 @@ func (o *backupOptions) Flags() []cli.Flag {
 func (o *backupOptions) Mode() app.Mode { return app.Mode{Service: o.live} }
 
 // runBackup backs up one database. turn is nil unless that is one of several.
-func runBackup(ctx context.Context, o *backupOptions, out *ui.Console, turn *fullTurn) (any, error) {
+func runBackup(ctx context.Context, o *backupOptions, out *ui.Console, turn *fullTurn, h *housekeeping) (any, error) {
 	b, err := newBackup(ctx, o, out)
 	switch {
 	case err != nil && !o.live:
@@ -165,15 +165,16 @@ func runBackup(ctx context.Context, o *backupOptions, out *ui.Console, turn *ful
 	case o.live:
 		return nil, asService(ctx, b.runLive(ctx))
 	}
-	defer b.audit.Turn(ctx) // last, and without the locks of the backup
+	b.housekeeping = h
+	defer b.auditTurn(ctx) // last, and without the locks of the backup
 	doc, err := b.runOnce(ctx, turn)
-	if doc.Action == "" && auditor.MayBeDamage(err) && b.audit.Turn(ctx) {
+	if doc.Action == "" && auditor.MayBeDamage(err) && b.auditTurn(ctx) {
 		doc, err = b.runOnce(ctx, turn)
 	}
 	if doc.Action == "" {
 		return nil, err
 	}
-	if doc.hasFailedToShip && auditor.MayBeDamage(err) && b.audit.Turn(ctx) {
+	if doc.hasFailedToShip && auditor.MayBeDamage(err) && b.auditTurn(ctx) {
 		doc.Ship, err = b.shipAll(ctx)
 	}
 	if err == nil && o.waitFor != 0 {
@@ -190,7 +191,8 @@ type backup struct {
 	to   transport.Options
 	site transport.ContinueOptions // of each increment
 
-	audit *auditor.Runner
+	audit        *auditor.Runner
+	housekeeping *housekeeping // unless the backup is live
 }
 
 func newBackup(ctx context.Context, o *backupOptions, out *ui.Console) (*backup, error) {

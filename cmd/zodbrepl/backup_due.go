@@ -61,8 +61,9 @@ type fullTurn struct {
 // backupAll backs up each database, and then makes the full backup whose turn it is.
 func backupAll(ctx context.Context, r *app.Request) error {
 	var turn *fullTurn
+	h := &housekeeping{}
 	do := app.ActionOf(func(ctx context.Context, o *backupOptions, out *ui.Console) (any, error) {
-		return runBackup(ctx, o, out, turn)
+		return runBackup(ctx, o, out, turn, h)
 	})
 	if !r.IsForSeveral() {
 		return r.ForEach(ctx, do)
@@ -71,6 +72,7 @@ func backupAll(ctx context.Context, r *app.Request) error {
 		return err
 	}
 	turn = &fullTurn{}
+	h.backUpOthers = func(ctx context.Context, storage string) { backUpOthers(ctx, r, storage) }
 	b := app.NewBatch(r)
 	b.Run(ctx, r.Jobs, do)
 	if turn.come = turn.storage != "" && ctx.Err() == nil; turn.come {
@@ -78,6 +80,19 @@ func backupAll(ctx context.Context, r *app.Request) error {
 		b.Run(ctx, r.Jobs[i:i+1], do)
 	}
 	return b.End(ctx)
+}
+
+// backUpOthers backs up all databases but one during housekeeping, and leaves a full backup that is due to the next
+// run. Each job reports its own failure.
+func backUpOthers(ctx context.Context, r *app.Request, storage string) {
+	isSkipped := func(j app.Job) bool {
+		o, ok := j.Options.(*backupOptions)
+		return !ok || j.Storage == storage || o.full || o.deep || o.adopt || o.replaced || o.takeOver || o.name.Given
+	}
+	do := app.ActionOf(func(ctx context.Context, o *backupOptions, out *ui.Console) (any, error) {
+		return runBackup(ctx, o, out, &fullTurn{}, nil)
+	})
+	app.NewBatch(r).Run(ctx, slices.DeleteFunc(slices.Clone(r.Jobs), isSkipped), do)
 }
 
 // withDueFull runs a backup, which ships what it has made, and another one for the full that is due then.

@@ -23,31 +23,37 @@ import (
 
 // runOnce backs up, ships and prunes.
 func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, error) {
-	lock, err := b.lockOrLive(ctx)
-	if err != nil {
-		return backupDocument{}, err
-	}
-	var doc backupDocument
-	if lock == nil {
-		doc, err = b.nameBesideLive(ctx)
-	} else {
-		defer lock.Close()
-		doc, err = turn.withDueFull(b.Storage, func(due incremental.DueFull) (backupDocument, error) {
-			return b.backUpAndShip(ctx, due)
-		})
-	}
+	doc, err := b.runLocked(ctx, turn)
 	if doc.Action == "" {
 		return doc, err
 	}
 	err = cmp.Or(err, b.out.Quietly(doc, func(w io.Writer) { doc.print(w) }))
+
 	daily := dailyPrune{&b.Common, b.out, b.base.Repository, b.audit}
-	if err == nil && b.prune {
-		err = daily.ofRepository(ctx)
-	}
-	if b.pruneTargets {
-		daily.ofTargets(ctx, doc.Ship)
-	}
+	b.housekeeping.run(ctx, b, func() {
+		if err == nil && b.prune {
+			err = daily.ofRepository(ctx)
+		}
+		if b.pruneTargets {
+			daily.ofTargets(ctx, doc.Ship)
+		}
+	})
 	return doc, err
+}
+
+// runLocked does the part of a run that excludes other backups.
+func (b *backup) runLocked(ctx context.Context, turn *fullTurn) (backupDocument, error) {
+	lock, err := b.lockOrLive(ctx)
+	if err != nil {
+		return backupDocument{}, err
+	}
+	if lock == nil {
+		return b.nameBesideLive(ctx)
+	}
+	defer lock.Close()
+	return turn.withDueFull(b.Storage, func(due incremental.DueFull) (backupDocument, error) {
+		return b.backUpAndShip(ctx, due)
+	})
 }
 
 // liveIsRunning adds the next steps to the refusal of the lock for live backups.
@@ -100,7 +106,7 @@ func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult,
 	err = b.patiently(ctx, func() (err error) {
 		results, err = ship(ctx, b.out, transport.ShipOptions{Repository: b.base.Repository, Targets: b.targets,
 			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory, AfterBackup: true,
-			Patches: b.patches, BeforePlain: b.WarnOfPlainText(b.DB.Targets...)})
+			IsRepeated: isStartedByTimer(), Patches: b.patches, BeforePlain: b.WarnOfPlainText(b.DB.Targets...)})
 		b.audit.Shipped(results, err)
 		return err
 	})

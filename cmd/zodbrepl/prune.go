@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -80,7 +79,6 @@ type pruneOptions struct {
 	ignoreDamage                       bool
 	origin                             site.Address   // of the command that the prune follows; no flag sets it
 	targets                            []site.Address // of that command
-	limit                              *time.Timer    // ends the daily prune of the targets; nil: none
 	dropNames                          []string
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }

@@ -95,9 +95,6 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 				v.longer = append(v.longer, where)
 			}
 		}
-		if o.limit != nil && o.limit.Stop() { // else a long chain would never go
-			defer o.limit.Reset(targetsLimit)
-		}
 		return v.veto(ctx, goes, last)
 	}
 }

@@ -2,20 +2,16 @@ package main
 
 import (
 	"errors"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/health/auditstate"
 )
 
@@ -95,28 +91,6 @@ func TestAChainThatNoRoundHasSeenIsMissed(t *testing.T) {
 			s.run(0, "verify")
 		})
 	}
-}
-
-// onWrite calls a function for each write.
-type onWrite func()
-
-func (f onWrite) Write(b []byte) (int, error) { f(); return len(b), nil }
-
-func TestTheLimitOfADailyPrunePausesWhileAnotherCopyHeals(t *testing.T) {
-	s := newOffsite(t, "directory")
-	s.backup()
-	s.damage("fsz$", func(b []byte) []byte { return b[1:] })
-	own := site.Parse(site.Absolute("repo"))
-	o, warnings := &pruneOptions{origin: own, limit: time.NewTimer(time.Hour)}, 0
-	o.DB.Repository = own
-	log := slog.New(slog.NewTextHandler(onWrite(func() {
-		warnings++
-		require.False(t, o.limit.Stop())
-	}), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	veto := o.veto(backend.Dir("repo"), retention.Options{}, log)
-	require.NoError(t, veto(t.Context(), func(string) bool { return true }, history.Name{}))
-	require.Equal(t, 1, warnings)
-	require.True(t, o.limit.Stop())
 }
 
 func TestATargetThatIsBegunAnewMissesNoChain(t *testing.T) {

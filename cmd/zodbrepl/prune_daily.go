@@ -3,10 +3,8 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -17,13 +15,8 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sys/clock"
 	"zodbrepl/transport"
 )
-
-// targetsLimit is the time that a run may take to prune targets. It may have to read a long chain over a slow line,
-// and systemd begins no backup meanwhile. The targets that are left have their turn in the next run.
-const targetsLimit = 10 * time.Minute
 
 func pruneTargetsFlag(to *bool) cli.Flag {
 	return app.BoolFlag(to, "prune-targets", "then remove old chains from the targets as zodbrepl prune does, once a "+
@@ -41,7 +34,7 @@ type dailyPrune struct {
 // ofRepository is the daily prune of the repository after a backup.
 func (d dailyPrune) ofRepository(ctx context.Context) error {
 	log, own := d.out.Logger(), d.after.DB.Repository.AsPath()
-	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, nil) })
+	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, false) })
 	switch {
 	case errors.Is(err, fault.Busy) || ctx.Err() != nil:
 		log.Info("prune skipped: the next backup retries", "repository", d.repo, "err", err)
@@ -57,23 +50,13 @@ func (d dailyPrune) ofRepository(ctx context.Context) error {
 
 // ofTargets is the daily prune of the targets that have everything. A failure is only logged: the shipment is done.
 func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetResult) {
-	limited, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	limit := time.AfterFunc(targetsLimit, func() { cancel(fmt.Errorf("timed out after %s", targetsLimit)) })
-	defer limit.Stop()
 	log := d.out.Logger()
 	for _, target := range d.after.DB.Targets {
 		isDone := func(r transport.TargetResult) bool { return r.Target == target.String() && r.Error == "" }
-		if !slices.ContainsFunc(shipped, isDone) || limited.Err() != nil {
+		if !slices.ContainsFunc(shipped, isDone) || ctx.Err() != nil {
 			continue
 		}
-		err := d.onceADay(ctx, target, func() error {
-			err := d.prune(limited, target, limit)
-			if err != nil && limited.Err() != nil { // it counts as done, or no other target would get its turn
-				return context.Cause(limited)
-			}
-			return err
-		})
+		err := d.onceADay(ctx, target, func() error { return d.prune(ctx, target, true) })
 		switch {
 		case errors.Is(err, fault.Busy), errors.Is(err, fault.Unreachable), ctx.Err() != nil:
 			log.Info("prune of a target skipped: the next run retries", "target", target, "err", err)
@@ -89,17 +72,15 @@ func (d dailyPrune) onceADay(ctx context.Context, where site.Address, prune func
 }
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
-// Only a target has a limit.
-func (d dailyPrune) prune(ctx context.Context, where site.Address, limit *time.Timer) error {
+// It has no time limit, because no backup waits for it: see housekeeping.
+func (d dailyPrune) prune(ctx context.Context, where site.Address, isTarget bool) error {
 	o, err := pruneOptionsFor(d.after, where)
 	if err != nil {
 		return err
 	}
-	limited, cancel := clock.Within(ctx, auditor.HealLimit)
-	d.audit.Turn(limited)
-	cancel()
+	d.audit.Turn(ctx)
 	out := app.Notifying(ctx, *d.out, o, false) // the output passes the filter of the other command
-	o.targets, o.limit = d.after.DB.Targets, limit
-	o.brief, o.origin, out.Stdout, out.JSON = limit != nil, d.after.DB.Repository, io.Discard, false
+	o.targets = d.after.DB.Targets
+	o.brief, o.origin, out.Stdout, out.JSON = isTarget, d.after.DB.Repository, io.Discard, false
 	return app.WithHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
 }

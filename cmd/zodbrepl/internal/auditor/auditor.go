@@ -26,8 +26,8 @@ import (
 // Interval is how often a service asks whether a turn is due. Tests change it.
 var Interval = time.Minute
 
-// HealLimit bounds a turn for which backups wait.
-const HealLimit = 5 * time.Minute
+// healLimit bounds a turn for which backups wait. The turn after the backup continues the healing.
+const healLimit = 45 * time.Second
 
 // Runner takes the turns of the audit that follow backups and shipments. They never change the result of those.
 type Runner struct {
@@ -139,7 +139,7 @@ func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
 
 // Heal is incremental.BackupOptions.Heal. No increment is made meanwhile, so a full backup is better than a long wait.
 func (a *Runner) Heal(ctx context.Context) {
-	ctx, cancel := clock.Within(ctx, HealLimit)
+	ctx, cancel := clock.Within(ctx, healLimit)
 	defer cancel()
 	s := OpenSite(a.DB, a.Repo, a.Targets, a.To)
 	defer s.Close()
@@ -157,7 +157,7 @@ func (a *Runner) Prepare(ctx context.Context) {
 	if entries, _ := a.Repo.List(ctx, history.Dir); len(entries) == 0 {
 		return
 	}
-	ctx, cancel := clock.Within(ctx, HealLimit)
+	ctx, cancel := clock.Within(ctx, healLimit)
 	defer cancel()
 	to := a.To
 	to.Timeout = app.ShortPatience
