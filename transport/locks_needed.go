@@ -65,7 +65,26 @@ func (l *locks) firstNeeded(ctx context.Context, known history.Name, run lockedR
 		return full, known.Compare(l.Chain) >= 0
 	}
 	names, err := dirlimit.ListIfAny(ctx, l.route.target, namesDir)
-	return full, err == nil && len(names) == 0 && l.Chain == run.chain && full.Data.Patch == nil
+	return full, err == nil && len(names) == 0 && l.hasNoPatch(ctx, run.head)
+}
+
+// hasNoPatch reports whether all full backups from l.Chain to an entry are known to have no patch.
+func (l *locks) hasNoPatch(ctx context.Context, at history.Ref) bool {
+	log := repository.ReadLog(l.route.target)
+	for {
+		last, ok, err := log.NewestIncrement(ctx, at)
+		if err != nil || !ok {
+			return false
+		}
+		full, ok, err := log.FullOf(ctx, last)
+		if err != nil || !ok || full.Data.Patch != nil {
+			return false
+		}
+		if full.Compare(l.Chain) <= 0 {
+			return true
+		}
+		at = *full.Previous
+	}
 }
 
 // lockView is a target that was listed once. It takes a blob list from the repository if that has one of the same name

@@ -185,7 +185,8 @@ func (s *siteCheck) readTarget(ctx context.Context, c audit.Copy) audit.Result {
 	// Another command may have found what no hash shows. A verification settles that, if it is affordable.
 	if known, ok := finding.Open(ctx, "", c.Place).Get(finding.DamagedRepository); ok {
 		res.Damage = fault.New(fault.Corrupt, "").Because(known.Err())
-		if res.IsWhole && backend.RequireUnsealed(c.Place) == nil {
+		isAffordable := b.Bytes == 0 || 2*res.Downloaded <= b.Bytes // it reads everything again
+		if res.IsWhole && isAffordable && backend.RequireUnsealed(c.Place) == nil {
 			_, err := verify.Repository(ctx, c.Place, verify.Options{Jobs: s.o.Jobs, Record: true, Log: s.Log,
 				Damaged: s.o.damaged.add})
 			if err == nil || fault.IsDamage(err) {

@@ -21,7 +21,8 @@ import (
 // recalled is a bucket during one reading of the status. Requests cost money there, and check runs every minute. So it
 // reads each small file once, and in a brief reading it answers from the memo of the last thorough one.
 type recalled struct {
-	backend.Source // lists only the ends of the log: see catalog.ShortLog
+	backend.Source                // lists only the ends of the log: see catalog.ShortLog
+	own            backend.Source // the repository that ships there; nil: it is not known to respond
 	whole          backend.Source
 	ends           []history.Name // that this host knows the log to have
 	file           string         // of the memo
@@ -95,6 +96,8 @@ func (r *recalled) Open(ctx context.Context, name string) (io.ReadCloser, error)
 		return nil, r.down
 	case dir == journal.Dir && r.isBrief && hasNoJournal:
 		return nil, fs.ErrNotExist
+	case path.Ext(name) == ".blobs":
+		return r.openList(ctx, name)
 	case dir != history.Dir && dir != drillsDir && dir != standbyDir:
 		return r.Source.Open(ctx, name)
 	case !isRead && err == nil:
@@ -105,6 +108,19 @@ func (r *recalled) Open(ctx context.Context, name string) (io.ReadCloser, error)
 		return nil, err
 	}
 	return io.NopCloser(bytes.NewReader(b)), nil
+}
+
+// listBeginning is enough of a blob list for its first blob, also if it is encrypted.
+const listBeginning = 128 << 10
+
+// openList opens a blob list for firstBlobs. The list may have megabytes, and the master's repository has the same one.
+func (r *recalled) openList(ctx context.Context, name string) (io.ReadCloser, error) {
+	if r.own != nil {
+		if f, err := r.own.Open(ctx, name); err == nil {
+			return f, nil
+		}
+	}
+	return r.Source.Open(layers.Beginning(ctx, listBeginning), name)
 }
 
 // maxRecalled bounds the number of files in a memo.

@@ -109,6 +109,7 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 			if head != (history.Ref{}) { // so the directory responds
 				id := history.HashOf([]byte(r.String())).String()[:16]
 				r.file = filepath.Join(own.Local, "hints", "listed-"+id)
+				r.own = own.Source
 				r.memo.Live, _ = repository.IsLive(backend.Dir(own.Local))
 			}
 			return head, own.Source

@@ -64,13 +64,13 @@ func (s *source) look(ctx context.Context, st *node.State) history.Sight {
 	return sight
 }
 
-// listAnew returns a hint that comes from a listing. A bucket is listed from the entries on that the last look found.
-// For any other source, and after a failure, the hint is zero, so that the caller lists the log.
+// listAnew returns a hint that comes from a listing. A bucket is not asked for the entries that this node has
+// applied or seen. For any other source, and after a failure, the hint is zero, so that the caller lists the log.
 func (s *source) listAnew(ctx context.Context, line history.Line) history.Hint {
-	if !s.has(backend.StoresObjects) || len(s.hint.Epochs) == 0 {
+	if !s.has(backend.StoresObjects) || line.At == (history.Ref{}) {
 		return history.Hint{}
 	}
-	short := catalog.ShortLog(s.place, catalog.HeadsOf(s.hint))
+	short := catalog.ShortLog(s.place, append(catalog.EndsOf(line), catalog.HeadsOf(s.hint)...))
 	return repository.ReadLog(short).Sight(ctx, line, history.Hint{}).Hint()
 }
 

@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/crashpoint"
 )
 
@@ -23,7 +25,7 @@ const toEnd = math.MaxInt64
 // Open implements backend.Source. The reader continues after a broken connection.
 func (b *Bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	crashpoint.Reading(ctx, b.String(), name)
-	d, err := b.download(ctx, name, 0, toEnd)
+	d, err := b.download(ctx, name, 0, cmp.Or(layers.BeginningOf(ctx), toEnd))
 	if err = b.mustHave(ctx, name, d, err); err != nil {
 		return nil, err
 	}

@@ -76,6 +76,7 @@ func (s Site) Close() {
 // Result is what a run has found in a copy.
 type Result struct {
 	Files, Bytes int64 // that were read
+	Downloaded   int64 // by Read: Bytes, and the listings, entries and blob lists
 	Healed       int
 	IsComplete   bool  // the round has ended
 	IsWhole      bool  // this run has read all of it

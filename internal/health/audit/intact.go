@@ -91,12 +91,13 @@ func (s *survey) stops(ctx context.Context, after string) iter.Seq[stop] {
 
 // read advances the cursor only over files that are good or were judged.
 func (r *run) read(ctx context.Context, b Budget) error {
-	compared := r.overhead.Load()
 	s, err := r.settleSuspects(ctx)
 	if err != nil {
 		return err
 	}
-	reserved := r.overhead.Load() - compared // a file that fails its check needs another survey
+	// All that is read twice: verify has called CompareEntries, and a file that fails its check needs another survey.
+	reserved := r.overhead.Load()
+	defer func() { r.Downloaded = r.Bytes + r.overhead.Load() }()
 	round, isCut, known := &r.record.Round, false, len(r.doubts)
 	isNew, total := round.Cursor == "", int64(0)
 	if b.Progress != nil {

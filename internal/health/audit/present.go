@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
@@ -24,6 +25,8 @@ const (
 	// job does all of it.
 	Period = 20 * time.Hour
 	Spread = 3 * time.Hour
+	// bucketPeriod replaces Period for a bucket if turns can be taken at any time: its listings are most of the bill.
+	bucketPeriod = 24*time.Hour - 2*time.Minute
 	// Retry is the pause after a failure, and after damage whose copy was out of reach.
 	Retry = time.Hour
 
@@ -96,7 +99,10 @@ func (r *run) isDue(o Occasion) bool {
 // wakeDamaged makes a round due in the other copies whose last one has left damage: this copy is healed, and may now
 // give what they lack. If that fails, they wait for their next round.
 func (r *run) wakeDamaged(ctx context.Context) {
-	waits := func(rec auditstate.Record) bool { return rec.Due.After(r.now) && rec.Due.After(rec.Since.Add(Period)) }
+	waits := func(rec auditstate.Record) bool {
+		pause := rec.Due.Sub(rec.Since) // a round that leaves damage does not move Since
+		return rec.Due.After(r.now) && pause > Period && pause != bucketPeriod
+	}
 	for _, c := range r.Copies {
 		of := auditstate.Of{Repository: r.Repository, Copy: c.Place.String()}
 		if of == r.of || !waits(of.Read(ctx, auditstate.Present)) {
@@ -160,7 +166,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 	} else if !r.IsComplete {
 		return nil
 	}
-	if rec.Due = inv.Began.Add(Period); r.damage() != nil &&
+	if rec.Due = inv.Began.Add(r.period(inv.Began)); r.damage() != nil &&
 		(r.isDonorAway.Load() || errors.Is(r.obstacle, fault.Unreachable)) {
 		rec.Due = r.now.Add(Retry)
 	}
@@ -168,6 +174,16 @@ func (r *run) turn(ctx context.Context) (err error) {
 		return nil
 	}
 	return r.Repository.Remove(ctx, file)
+}
+
+// period returns the time from the beginning of the current round to the next one. A round that has begun on time shows
+// that the backups run often. The first one is always on time.
+func (r *run) period(began time.Time) time.Duration {
+	isOnTime := !r.record.Since.IsZero() && began.Sub(r.record.Due) <= Retry
+	if isOnTime && r.damage() == nil && backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) {
+		return bucketPeriod
+	}
+	return Period
 }
 
 // begin examines all but the blobs.

@@ -49,6 +49,20 @@ func LocksOf(src backend.Source) Locks {
 	return nil
 }
 
+type beginningKey struct{}
+
+// Beginning returns a context in which a bucket sends only the first bytes of a file that is opened. A store bills
+// what it has sent, also if the reader stops early.
+func Beginning(ctx context.Context, bytes int64) context.Context {
+	return context.WithValue(ctx, beginningKey{}, bytes)
+}
+
+// BeginningOf returns the limit of Beginning, or 0.
+func BeginningOf(ctx context.Context) int64 {
+	bytes, _ := ctx.Value(beginningKey{}).(int64)
+	return bytes
+}
+
 // ErrFrozen is a kind of the error for a file in a storage class that needs a restore. It is also the Sys of such a
 // file in a listing.
 var ErrFrozen = errors.New("the file is in a storage class that needs a restore")
