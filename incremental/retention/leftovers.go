@@ -101,8 +101,8 @@ func (p *prune) losesOrphans(chain repository.Stamp) bool {
 	return slices.ContainsFunc(p.orphans, func(o orphans) bool { return o.of == chain && o.stays == "" })
 }
 
-// retainedMoments returns the stamps that the policy would retain if no file was missing, sorted. whole has the entries
-// that are no orphans.
+// retainedMoments returns the stamps that the policy would retain if no file was missing, sorted. whole has the
+// entries that are no orphans.
 func (p *prune) retainedMoments(whole map[history.Name]bool) (stamps []repository.Stamp) {
 	var all []moment
 	for _, c := range p.chains {

@@ -50,7 +50,8 @@ func (s *site) prunes(isRetained bool) bool {
 	s.t.Helper()
 	res, err := prune(s.t.Context(), s.Site, isRetained)
 	require.NoError(s.t, err)
-	held := slices.DeleteFunc(res.Chains[:len(res.Chains)-1], func(c retention.PrunedChain) bool { return c.Removed > 0 })
+	old := res.Chains[:len(res.Chains)-1]
+	held := slices.DeleteFunc(old, func(c retention.PrunedChain) bool { return c.Removed > 0 })
 	require.Len(s.t, s.files(s.own, `\.fsz$`), 1+len(held))
 	for _, c := range held {
 		require.Equal(s.t, []string{"another copy"}, c.Reasons)

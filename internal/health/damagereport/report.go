@@ -106,8 +106,9 @@ func (r report) equals(other report) bool { return bytes.Equal(r.encode(), other
 // store makes r the content of the file name. Without damage, no file is needed.
 func (r report) store(ctx context.Context, p backend.Place, name string) error {
 	old, err := readReport(ctx, p, name)
+	isCleared := errors.Is(err, fs.ErrNotExist) || err == nil && old.Kind == ""
 	switch {
-	case err == nil && (old.equals(r) || old.Kind == "" && r.Kind == ""), r.Kind == "" && errors.Is(err, fs.ErrNotExist):
+	case err == nil && old.equals(r), r.Kind == "" && isCleared:
 		return nil
 	case r.Kind == "":
 		if err := p.Remove(ctx, name); !errors.Is(err, fs.ErrPermission) {

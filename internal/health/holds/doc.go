@@ -10,6 +10,6 @@
 //	reader   the chain that is being read                           the lease ends
 //	stale    the chain of transactions that a promotion has left    they are removed
 //
-// A hold also keeps the bases of its chains. Only a lag holds more chains as time passes. The retention policy and named
-// recovery points are no holds: they decide what has expired.
+// A hold also keeps the bases of its chains. Only a lag holds more chains as time passes. The retention policy and
+// named recovery points are no holds: they decide what has expired.
 package holds

@@ -108,8 +108,8 @@ func (h Hold) Bytes() (sum int64) {
 	return sum
 }
 
-// Since returns since when the hold has kept one of its chains. A standby that is always one chain behind holds another
-// chain each day, and so its hold stays young.
+// Since returns since when the hold has kept one of its chains. A standby that is always one chain behind holds
+// another chain each day, and so its hold stays young.
 func (h Hold) Since() (since time.Time) {
 	for _, c := range h.Chains {
 		if since.IsZero() || c.Since.Before(since) {

@@ -74,7 +74,8 @@ func TestAHoldKeepsOnlyTheChainsThatCanHelp(t *testing.T) {
 }
 
 func TestDamageThatIsFoundAgainHoldsNoMoreChains(t *testing.T) {
-	for kind, want := range map[finding.Kind][]int{finding.DamagedObjects: {0}, finding.DanglingReferences: {0, 1, 2}} {
+	held := map[finding.Kind][]int{finding.DamagedObjects: {0}, finding.DanglingReferences: {0, 1, 2}}
+	for kind, want := range held {
 		first := Compute(site(OfFinding(Damage, finding.Finding{Kind: kind, Found: day(0)})))
 		again := site(OfFinding(Damage, finding.Finding{Kind: kind, Found: day(2)}))
 		again.Earlier = first.Holds

@@ -84,6 +84,6 @@ func (c Cause) step(where string, prune fault.Command) fault.Step {
 	case c.Kind == Stale:
 		return fault.Stepf("rescue those transactions, or give them up: %s", giveUp)
 	}
-	return fault.Stepf("repair the damage that zodbrepl status shows on the master; the next prune then removes them\n"+
-		"to remove them although they may have the last good copy: %s", giveUp)
+	return fault.Stepf("repair the damage that zodbrepl status shows on the master; "+
+		"the next prune then removes them\nto remove them although they may have the last good copy: %s", giveUp)
 }
