@@ -5,6 +5,7 @@ import (
 	"runtime"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/holds"
@@ -21,7 +22,8 @@ func (p *prune) plan(ctx context.Context) error {
 		runtime.GC() // the new listings come faster than the collector notices that the old plan is gone
 	}
 	if p.Brief {
-		if names, err := repository.ListFiles(ctx, p.removal.place); err != nil || p.nothingIsOld(names) {
+		names, err := repository.ListFiles(ctx, p.removal.place)
+		if err != nil || p.nothingIsOld(names) && !p.isKnownDamaged(ctx) {
 			return err
 		}
 		p.Brief = false
@@ -211,4 +213,11 @@ func (p *prune) understand(others []repository.Problem) error {
 		return fault.New(nil, "the newest chain cannot be used").Because(err)
 	}
 	return nil
+}
+
+// isKnownDamaged reports whether the pruned copy has a finding about its files. Then their names do not show all its
+// chains: of an expired one, only the entries may be left.
+func (p *prune) isKnownDamaged(ctx context.Context) bool {
+	_, isDamaged := finding.Open(ctx, "", p.removal.place).Get(finding.DamagedRepository)
+	return isDamaged
 }

@@ -46,7 +46,8 @@ type Options struct {
 	// DropNames are names of moments to drop first, or their ids. Without anything else to do, nothing is removed.
 	DropNames []string
 	DryRun    bool
-	// Brief leaves the result empty when the names of the files show that nothing is old. Nothing else is read then.
+	// Brief leaves the result empty when the names of the files show that nothing is old, and no finding says
+	// that files are missing. Nothing else is read then.
 	Brief bool
 	// Local is the repository when it is a directory of this host: no backup runs meanwhile. Unlisted blobs need it,
 	// and Quarantine removes only whole directories without it.
