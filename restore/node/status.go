@@ -31,7 +31,8 @@ var ErrSameName = errors.New("another standby has the same host name and Data.fs
 
 // Report writes the status of this node to the place within 10 s, and replaces the one before. It refuses when that
 // one is of a higher epoch: the state of this node was put back to an older copy. last is when the process has written
-// it last, zero if it has not, or if another host may have written it since.
+// it last, zero if it has not, or if another host may have written it since. The first report of a node
+// supersedes those of its former ids.
 func Report(ctx context.Context, place backend.Place, a repository.StandbyStatus, now, last time.Time) error {
 	a.Updated = now.UTC()
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
@@ -48,7 +49,34 @@ func Report(ctx context.Context, place backend.Place, a repository.StandbyStatus
 	case err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fault.Corrupt):
 		return err
 	}
-	return repository.WriteStandbyStatus(ctx, place, a)
+	isFirst := errors.Is(err, fs.ErrNotExist)
+	if err := repository.WriteStandbyStatus(ctx, place, a); err != nil {
+		return err
+	}
+
+	switch {
+	case isFirst:
+		removeFormer(ctx, place, a, 0)
+	case !there.Updated.Truncate(day).Equal(a.Updated.Truncate(day)):
+		removeFormer(ctx, place, a, day)
+	}
+	return nil
+}
+
+const day = 24 * time.Hour
+
+// removeFormer removes the statuses that this host has written for the same Data.fs under an earlier id, before it
+// lost its state. They would retain chains for ever. A status stays until it is older than age, since a clone with the
+// same names may be running. After a failure, the first report of the next day tries again.
+func removeFormer(ctx context.Context, place backend.Place, own repository.StandbyStatus, age time.Duration) {
+	statuses, _, _ := repository.ReadStandbyStatuses(ctx, place)
+	for _, a := range statuses {
+		isFormer := a.Node != own.Node && a.Host == own.Host && a.Data == own.Data
+		if isFormer && a.IsStandby() && !a.IsOlder() && own.Updated.Sub(a.Updated).Abs() >= age {
+			file := "standby/" + a.Node
+			_ = place.Remove(ctx, file+".damage", file)
+		}
+	}
 }
 
 // AppliedTo returns the boundary that the standby with the Data.fs at a path has reached. It is zero if that is no
