@@ -172,6 +172,9 @@ func (r *run) entry(at *tip, k history.Kind, previous history.Ref, now time.Time
 // publish creates the entry: from now on the increment exists for others. If another host was faster, the increment
 // stays where it is, as after a crash: the other host may have found it and published it.
 func (r *run) publish(ctx context.Context, at *tip, src source, e *history.Entry) error {
+	if r.dir.Recalled.Log.Head != at.head {
+		auditstate.Used{Data: r.Data}.NoteDisk(r.Repository, e.Name)
+	}
 	if at.begin != nil {
 		if _, err := r.append(ctx, at, src, at.begin); err != nil {
 			return err

@@ -97,12 +97,12 @@ func (r *run) settle(ctx context.Context, at *tip, src source) error {
 
 // noteEmptied makes check warn if a log is about to begin where this host has had one.
 func (r *run) noteEmptied(ctx context.Context) error {
-	own := auditstate.OfOwn(r.Repository)
-	if !(auditstate.Used{Data: r.Data}).Had(own) {
+	used := auditstate.Used{Data: r.Data}
+	if !used.Had(auditstate.OfOwn(r.Repository)) {
 		return nil
 	}
 	r.Log.Info("the repository had backups, and has no log now: a new one begins", "repository", r.Repository)
-	err := own.NoteEmptied(ctx)
+	err := used.NoteEmptied(ctx, r.Repository)
 	crashpoint.At(ctx, "emptied")
 	return err
 }

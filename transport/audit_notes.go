@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/timeout"
 )
 
@@ -24,7 +27,9 @@ type auditNotes struct {
 	all, configured, afterBackup bool // see ShipOptions
 	hadBackups                   bool // the target had backups before this run, by the hint
 
-	isEmptyNoted bool // by this run
+	mount func(context.Context) diskspace.Mount // see mountFinder
+
+	isEmptyNoted, hasGoneBack bool // in this run
 }
 
 func (a *auditNotes) records() auditstate.Of {
@@ -45,8 +50,10 @@ func (a *auditNotes) noteChain(ctx context.Context, targetLog *history.Log, head
 
 // noteLostEnd tells the audit how far the target has reached, before the hint forgets it. Only the audit replaces a
 // damaged file that keeps this run from sending the end again; without the record, the error says what to do.
-func (a *auditNotes) noteLostEnd(ctx context.Context, end history.Ref) {
-	_ = a.records().NoteChain(ctx, repository.ReadLog(a.route.repo), end)
+func (a *auditNotes) noteLostEnd(ctx context.Context, head, end history.Ref) {
+	if head.Epoch == end.Epoch {
+		_ = a.records().NoteChain(ctx, repository.ReadLog(a.route.repo), end)
+	}
 }
 
 // withUsed calls f with the record of the used copies, which knows whether it is this host's, also under another node
@@ -72,11 +79,12 @@ func (a *auditNotes) noteUsed(ctx context.Context, writer history.Epoch) {
 	})
 }
 
-// noteEmptied reports a target that had backups, and is about to be filled like a new one. check warns until a person
-// has looked, unless isAnew says that one has: an empty mount point looks the same. A crash leaves:
+// noteEmptied reports a target that had backups, and is about to be filled like a new one. check warns until the
+// audit ends that, unless isAnew says that a person knows of it. A crash leaves:
 //
 //	"target emptied"   the record of the loss, and no log there
-func (a *auditNotes) noteEmptied(ctx context.Context, writer history.Epoch, isAnew bool) (err error) {
+func (a *auditNotes) noteEmptied(ctx context.Context, hint *hints.Hint, writer history.Epoch,
+	isAnew bool) (err error) {
 	if a.isEmptyNoted {
 		return nil
 	}
@@ -86,6 +94,8 @@ func (a *auditNotes) noteEmptied(ctx context.Context, writer history.Epoch, isAn
 		return nil
 	}
 	of := a.records()
+	_ = of.NoteMounted(ctx, a.mount(ctx)) // the record of the loss reports a failure
+	emptied := auditstate.EmptiedOn(a.mount(ctx), hintfacts.Mount(*hint))
 	if isAnew {
 		err = of.ForgetChains(ctx)
 	}
@@ -94,10 +104,10 @@ func (a *auditNotes) noteEmptied(ctx context.Context, writer history.Epoch, isAn
 		forgetErr := of.Forget(ctx)
 		err = cmp.Or(err, forgetErr)
 	case a.all && !a.configured && !isUsed:
-		err = of.NoteCopiedAgain(ctx)
+		err = of.NoteCopiedAgain(ctx, emptied)
 	default:
 		// Once it is filled, nothing else shows the loss. But a user who only ships need not write to the repository.
-		noteErr := of.NoteEmptied(ctx)
+		noteErr := of.NoteEmptied(ctx, emptied)
 		if err = cmp.Or(err, noteErr); err != nil && a.afterBackup {
 			return fault.New(nil, "%s had backups and is empty, and that cannot be recorded", a.route.target).
 				Because(err).
@@ -106,6 +116,7 @@ func (a *auditNotes) noteEmptied(ctx context.Context, writer history.Epoch, isAn
 		}
 	}
 	crashpoint.At(ctx, "target emptied")
+	hintfacts.SetMount(hint, a.mount(ctx))
 	if err != nil {
 		a.route.logger.Warn("cannot record that a target is begun anew", "target", a.route.where, "err", err)
 	}

@@ -93,7 +93,7 @@ func (o ContinueOptions) planLog(ctx context.Context, from *past) ([]*history.En
 	isThere := func(e *history.Entry) bool { return e.Data != nil && !isAbsent(e.Name) }
 	hasLostAll := !slices.ContainsFunc(entries, isThere) && used.Had(own) // also if another master has written since
 	if err == nil && (hasLostAll || slices.ContainsFunc(entries, isLost)) {
-		err = own.NoteEmptied(ctx)
+		err = used.NoteEmptied(ctx, o.Repository)
 		crashpoint.At(ctx, "emptied")
 	}
 	return entries, absent, err

@@ -15,10 +15,11 @@ import (
 // Prepare readies a repository for a backup whose entry the targets can take, and returns the options for that backup:
 //
 //   - A repository without a log continues the history of the targets: see Continue.
+//   - So does one whose disk has been away while the backups went on.
 //   - The repository of a host that is the master again gets the newest chain from a target that is a plain directory.
 //   - With TakeOver, the backup begins an epoch of this host, unless it may write the newest one.
 //
-// It reads no target when the repository has a log that reaches the epoch of this node.
+// It reads no target when the repository has a log that reaches the epoch of this node, and has not been away.
 func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions) (incremental.BackupOptions, error) {
 	c = c.withDefaults()
 	c.TakeOver = c.TakeOver && c.isNewHost(ctx)
@@ -33,10 +34,13 @@ func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions
 			return err
 		}
 	}
-	if !c.TakeOver {
-		return o, c.catchUp(ctx)
+	if c.TakeOver {
+		return c.takeOver(ctx, o)
 	}
-	return c.takeOver(ctx, o)
+	if err := c.continueReturned(ctx); err != nil {
+		return o, err
+	}
+	return o, c.catchUp(ctx)
 }
 
 const briefly = 10 * time.Second

@@ -53,8 +53,8 @@ type ShipOptions struct {
 	Patches bool
 	// AfterBackup: the targets are those of the backups, and none is to become the repository. See RefuseTarget.
 	AfterBackup bool
-	// Configured: the targets are those of the site, and no copies for one occasion. prune then waits for an emptied
-	// one even if it gets all its shipments with All.
+	// Configured: the targets are those of the site, and no copies for one occasion. The audit then refills an
+	// emptied one even if it gets all its shipments with All.
 	Configured bool
 	// BeforePlain is called, with one of Targets and with Log, before a target without a key gets its first data from
 	// this host and repository. Calls for different targets may overlap. nil: none.

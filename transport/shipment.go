@@ -98,7 +98,7 @@ func (s *shipment) ship(ctx context.Context) error {
 	if err := s.adoptHint(ctx, recalled, lock.Died()); err != nil {
 		return err
 	}
-	s.makeParts(id)
+	s.makeParts(id, target)
 
 	// Copy the entries that the target is missing, each after its data.
 	err = s.readNews(ctx)
@@ -163,6 +163,9 @@ func (s *shipment) finish(ctx context.Context) error {
 	s.reports.forward(ctx, &s.hint, s.from.Line().At.Name, state)
 	s.noteSource(ctx)
 	s.audit.noteUsed(ctx, s.newestEpoch())
+	if !s.route().storesObjects() {
+		s.audit.noteMount(ctx, &s.hint, state.hasNewChain)
+	}
 	hintfacts.ClearOtherHistory(&s.hint)
 
 	if err := s.renewLocks(ctx); err != nil {
@@ -225,7 +228,7 @@ func (s *shipment) result() TargetResult {
 }
 
 // makeParts makes the parts that need no I/O to begin. It needs the open target, and follows adoptHint.
-func (s *shipment) makeParts(id string) {
+func (s *shipment) makeParts(id string, opened backend.Place) {
 	r := s.route()
 	s.progress = &progressMeter{route: r, observer: s.Progress}
 	s.files = uploader{route: r, progress: s.progress}
@@ -235,7 +238,7 @@ func (s *shipment) makeParts(id string) {
 	s.names = nameCopier{route: r, all: s.All}
 	s.reports = damageReporter{route: r, own: s.own, id: id, findings: s.Findings}
 	s.audit = auditNotes{route: r, all: s.All, configured: s.Configured, afterBackup: s.AfterBackup,
-		hadBackups: s.hadBackups}
+		hadBackups: s.hadBackups, mount: mountFinder(opened, s.where)}
 }
 
 func (s *shipment) route() route {

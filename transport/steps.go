@@ -103,14 +103,14 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 	}
 	s.hint.Log = s.there.Hint()
 	head := s.hint.Log.Head
-	if head.Compare(s.sent.Name) < 0 { // the target has lost what it had
-		if head.Epoch == s.sent.Epoch {
-			s.audit.noteLostEnd(ctx, s.sent)
-		}
-		s.sent = history.Ref{}
+	if head.Compare(s.sent.Name) < 0 {
+		s.noteWentBack(ctx, head)
 	}
 	if len(s.there.Epochs) == 0 {
 		return history.Judge(history.Ship, v), nil
+	}
+	if s.before == (history.Ref{}) {
+		s.audit.checkMount(ctx, &s.hint)
 	}
 	if v.Origin, err = s.origin(ctx, line, head); err != nil {
 		return history.Verdict{}, err
@@ -154,7 +154,7 @@ func (s *shipment) prepare(ctx context.Context) error {
 		if err := s.checkEmpty(ctx); err != nil {
 			return err
 		}
-		if err := s.audit.noteEmptied(ctx, s.newestEpoch(), s.Anew || s.isBegunAnew); err != nil {
+		if err := s.audit.noteEmptied(ctx, &s.hint, s.newestEpoch(), s.Anew || s.isBegunAnew); err != nil {
 			return err
 		}
 		s.hint.Exclusive = "" // it may be another server under the same name

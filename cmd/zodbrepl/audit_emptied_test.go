@@ -59,7 +59,7 @@ func (s *offsite) acceptLoss(check, warning string) {
 	require.NoError(s.t, os.Remove(regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(said)[1]))
 }
 
-func TestAnEmptiedRepositoryIsAWarningAndNothingExpires(t *testing.T) {
+func TestAnEmptiedRepositoryIsAWarning(t *testing.T) {
 	for name, c := range map[string]struct {
 		kind  string
 		empty func(*offsite)
@@ -82,15 +82,9 @@ func TestAnEmptiedRepositoryIsAWarningAndNothingExpires(t *testing.T) {
 			c.empty(s)
 			s.upload(9, "later")
 			s.run(0, "backup")
-			s.run(0, "prune -r WRITE --keep-last 1")
 			require.Len(t, s.stored(`\.fsz$`), 3)
-
 			s.run(0, "verify")
 			s.run(0, "backup")
-			config := os.Getenv("ZODBREPL_CONFIG")
-			t.Setenv("ZODBREPL_CONFIG", "")
-			require.Contains(t, s.run(0, "prune -v -r WRITE --keep-last 1"), "unrepaired damaged-elsewhere")
-			t.Setenv("ZODBREPL_CONFIG", config)
 
 			s.acceptEmptied("check")
 			s.run(0, "check")
@@ -296,10 +290,9 @@ func TestTheStepsForAnEmptiedCopyNeedNoConfiguration(t *testing.T) {
 		s.t = t
 		s.loseTarget()
 		s.run(0, backup+" --ship WRITE")
-		step := stepIn(t, s.run(1, check), "")
-		s.acceptLoss(check, "was empty at")
-		said(t, 0, step)
 		require.Len(t, s.stored(`\.fsz$`), 2)
+		s.acceptLoss(check, "was empty at")
+		s.run(0, check)
 	})
 	t.Run("repository", func(t *testing.T) {
 		s.t = t

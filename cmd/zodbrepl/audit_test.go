@@ -281,7 +281,7 @@ func TestAChainThatVanishedFromEveryCopyIsAWarning(t *testing.T) {
 	}
 	s.later(24 * time.Hour)
 	require.Contains(t, s.run(0, "backup"), "backups have vanished")
-	s.later(60 * 24 * time.Hour)
+	s.later(29 * 24 * time.Hour)
 	require.Empty(t, s.run(0, "backup"))
 	require.Contains(t, s.run(1, "check"), "has lost backups of the chain")
 	require.NoError(t, os.Remove(s.stored(`\.healed$`)[0]))

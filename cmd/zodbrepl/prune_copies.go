@@ -27,6 +27,7 @@ type survivors struct {
 	own     site.Address
 	targets []site.Address // of this job
 	to      transport.Options
+	policy  auditor.Policy
 
 	pruned site.Address
 	place  backend.Source
@@ -45,6 +46,7 @@ func (v survivors) veto(ctx context.Context, goes func(string) bool, last histor
 	s := auditor.OpenSite(v.db, repo, v.targets, v.to)
 	defer s.Close()
 	s.MayWrite = true
+	v.policy.Apply(s, v.own, v.targets)
 	var objections []error
 	for i, c := range s.Copies {
 		e := audit.Expiry{From: v.place, Goes: goes, Last: last, IsRetained: slices.ContainsFunc(v.longer, all[i].Is)}
@@ -71,6 +73,7 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 	return func(ctx context.Context, goes func(string) bool, last history.Name) (err error) {
 		whole := o.DB.Whole()
 		v := survivors{db: o.DB, targets: o.targets, pruned: o.DB.Repository, place: place}
+		v.policy = auditPolicy(&o.Common)
 		v.own = cmp.Or(o.origin, whole.Repository, v.pruned)
 		repo := backend.Dir(v.own.Local())
 		if repo == "" || v.own != o.origin && !audit.BacksUpInto(repo) {

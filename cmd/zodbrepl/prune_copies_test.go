@@ -1,10 +1,8 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -19,38 +17,17 @@ func TestAnEmptiedTargetGetsItsOldChainsBeforeTheyExpire(t *testing.T) {
 	for _, refill := range []string{"backup", "ship"} {
 		t.Run(refill, func(t *testing.T) {
 			s := newOffsite(t, "directory")
-			require.NoError(t, os.Mkdir("share", 0o750))
-			s.configure("targets: ['WRITE', share]\nkeep-last: 1")
+			s.configure("targets: ['file://WRITE?keep-last=-1']\nkeep-last: 1")
 			for i, line := range []string{"backup", "backup", "backup --full"} {
 				s.upload(filestorage.OID(2+i), "more")
 				s.run(0, line)
 			}
 			want := s.stored("fsz$")
-			onAnotherHost := func() string {
-				defer t.Setenv("ZODBREPL_CONFIG", os.Getenv("ZODBREPL_CONFIG"))
-				s.run(0, "backup")
-				t.Setenv("ZODBREPL_CONFIG", "")
-				return s.run(0, "prune -v -r share --keep-last 1")
-			}
-			require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
+			s.loseTarget()
 			s.run(0, refill)
-			require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
-			require.Contains(t, s.run(0, "prune -v"), "unrepaired damaged-target")
-			require.Len(t, s.stored("fsz$"), 1, "it may be a mount point")
-
-			reports, _ := filepath.Glob("repo/findings/*.damage") // as if the audit had been killed
-			require.NoError(t, os.Rename(reports[0], "aside"))
-			record := regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(s.run(0, "prune"))
-			require.NotNil(t, record)
-			require.Regexp(t, regexp.QuoteMeta(record[0])+`\n.*zodbrepl ship`, s.run(0, "status"))
-			require.NoError(t, errors.Join(os.Rename("aside", reports[0]), os.Remove(record[1])))
-			require.Contains(t, onAnotherHost(), "unrepaired damaged-elsewhere")
-			s.run(0, "verify")
-			require.Equal(t, want, s.stored("fsz$"))
 			require.Contains(t, s.run(0, "prune -v"), " all ")
-			require.Contains(t, onAnotherHost(), " all ")
+			require.Equal(t, want, s.stored("fsz$"))
 			s.run(0, "verify")
-			s.run(0, "check")
 		})
 	}
 }
@@ -126,22 +103,22 @@ func TestNothingExpiresThatOnlyAnEmptyMountPointHasReceived(t *testing.T) {
 }
 
 func requireNoExpiryWhileUnmounted(t *testing.T, ship string) {
-	s := newOffsite(t, "directory")
-	s.configure("targets: [TARGET]\nkeep-last: 1")
+	s := newDiskSite(t, "directory", "targets: ['file://TARGET?keep-last=-1']\nkeep-last: 1")
+	s.mount(s.dir)
 	s.run(0, "backup A -r repo")
 	s.run(0, ship)
-	require.NoError(t, errors.Join(os.Rename(s.dir, "unmounted"), os.Mkdir(s.dir, 0o750)))
-	s.upload(2, "more")
-	s.run(0, "backup A -r repo")
-	s.run(0, ship)
-	s.run(0, "backup A -r repo --full")
-	s.run(0, ship)
+	s.stop()
+	s.swap(s.dir, "disk", "below")
+	for _, backup := range []string{"backup A -r repo", "backup A -r repo --full"} {
+		s.after(0, backup)
+		s.run(0, ship)
+	}
 	want := s.stored("fsz$")
-	require.Contains(t, s.run(0, "prune"), "was empty")
+	require.Contains(t, s.run(0, "prune"), "is not mounted")
 
-	require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Rename("unmounted", s.dir)))
+	s.swap(s.dir, "below", "disk")
+	s.mount(s.dir)
 	s.run(0, "ship")
-	s.acceptLoss("check", "was empty")
 	require.Equal(t, want, s.stored("fsz$"))
 	require.Contains(t, s.run(0, "prune -v"), " all ")
 	s.run(0, "check")

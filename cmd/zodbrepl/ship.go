@@ -132,7 +132,7 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 		return nil, err
 	}
 	a := &auditor.Runner{DB: o.DB, Repo: repo, Targets: o.DB.Targets, Blobs: hints.LastBlobLook(ctx, repo).Directory,
-		To: to, Retries: true}
+		To: to, Retries: true, Policy: auditPolicy(&o.Common)}
 	a.BackedUp(nil)
 	a.Shipped(results, err)
 	defer a.Turn(ctx)

@@ -127,6 +127,15 @@ func (k Keep) keeps(moments iter.Seq[time.Time]) []words {
 	return kept
 }
 
+// Retains reports for each of several recovery points, the newest first, whether the policy selects it.
+func (k Keep) Retains(points []time.Time) []bool {
+	retained := make([]bool, len(points))
+	for i, by := range k.keeps(slices.Values(points)) {
+		retained[i] = by != 0
+	}
+	return retained
+}
+
 // longestPause returns the longest pause between moments that --keep-within counts whole: the second longest, at least
 // a day. If a clock is a year ahead, the first moment with that time must not make all others old.
 // It also returns the number of moments.

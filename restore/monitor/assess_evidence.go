@@ -17,21 +17,7 @@ func (a *assessment) assessEvidence(c Copy) {
 	if e == nil {
 		return
 	}
-	if i := slices.IndexFunc(e.healings, auditstate.Healing.IsLoss); i >= 0 && e.healings[i].Lost != "" {
-		a.Add(triage.RepeatedDamage(e.healingsPath), c.Where, "%s has lost backups of the chain %s that no prune "+
-			"has removed, and no other copy has them", c.Where, e.healings[i].Lost)
-	} else if i >= 0 && e.isOwn {
-		a.Add(triage.EmptiedRepository(e.healingsPath), c.Where, "%s had lost its backups or their log at %s: "+
-			"earlier recovery points may be gone", c.Where, fault.Time(e.healings[i].At.Truncate(time.Second)))
-	} else if i >= 0 {
-		a.Add(triage.Emptied(e.healingsPath), c.Where, "%s was empty at %s, and was filled again: it is not "+
-			"mounted, or has lost its older backups", c.Where, fault.Time(e.healings[i].At.Truncate(time.Second)))
-	} else if n := len(e.healings); n > 1 {
-		last := e.healings[n-1]
-		a.Add(triage.RepeatedDamage(e.healingsPath), c.Where,
-			"%s has repeated damage: it was healed %d times since %s, last in %s", c.Where, n,
-			fault.Time(e.healings[0].At.Truncate(time.Second)), last.First)
-	}
+	a.assessHealings(c.Where, e)
 	if c.Unknown || c.Problem != "" { // that is graver, and the probable cause
 		return
 	}
@@ -45,6 +31,38 @@ func (a *assessment) assessEvidence(c Copy) {
 		a.Add(verify, c.Where, "%s: the last verification has failed: %s", c.Where, failure)
 	} else if a.isOverdue(a.limits.CopyVerified, c.Verified, c.PartlyVerified, a.lastVerifyTurn(c)) {
 		a.Add(verify, c.Where, "%s has not been verified %s", c.Where, sinceOrYet(c.Verified))
+	}
+}
+
+// assessHealings reports the gravest of the healings of a copy.
+func (a *assessment) assessHealings(where string, e *examinations) {
+	find := func(is func(auditstate.Healing) bool) (auditstate.Healing, bool) {
+		if i := slices.IndexFunc(e.healings, is); i >= 0 {
+			return e.healings[i], true
+		}
+		return auditstate.Healing{}, false
+	}
+	emptied, wasEmptied := find(func(h auditstate.Healing) bool { return h.WasEmpty })
+	loss, hasLost := find(func(h auditstate.Healing) bool { return h.Lost != "" })
+	since := fault.Time(emptied.At.Truncate(time.Second))
+
+	switch n := len(e.healings); {
+	case emptied.MissingMount != "":
+		a.Add(triage.Unmounted(emptied.MissingMount, e.healingsPath), where, "%s is not mounted: since %s, its "+
+			"backups go to the disk below %s", where, since, emptied.MissingMount)
+	case wasEmptied && e.isOwn:
+		a.Add(triage.EmptiedRepository(e.healingsPath), where, "%s had lost its backups or their log at %s: "+
+			"earlier recovery points may be gone", where, since)
+	case wasEmptied:
+		a.Add(triage.Emptied(e.healingsPath), where, "%s was empty at %s, and was filled again: it is a new disk, "+
+			"is not mounted, or has lost its backups", where, since)
+	case hasLost:
+		a.Add(triage.RepeatedDamage(e.healingsPath), where, "%s has lost backups of the chain %s that no prune "+
+			"has removed, and no other copy has them", where, loss.Lost)
+	case n > 1:
+		a.Add(triage.RepeatedDamage(e.healingsPath), where,
+			"%s has repeated damage: it was healed %d times since %s, last in %s", where, n,
+			fault.Time(e.healings[0].At.Truncate(time.Second)), e.healings[n-1].First)
 	}
 }
 

@@ -30,7 +30,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/hints incremental/history incremental/journal incremental/repository"},
 	{"internal/health/auditstate", "incremental/backend incremental/finding incremental/history " +
 		"incremental/repository internal/fault internal/repo/dirlimit internal/sys/clock internal/sys/crashpoint " +
-		"internal/sys/durable internal/sys/nodename"},
+		"internal/sys/diskspace internal/sys/durable internal/sys/nodename"},
 	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
 		"incremental/repository internal/fault internal/sys/clock internal/sys/nodename"},
 	{"internal/health/extent", "internal/fault"},

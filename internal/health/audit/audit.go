@@ -58,6 +58,8 @@ type Copy struct {
 	IsOwn bool   // it is Site.Repository
 	Err   error  // why it cannot be opened: Place then only gives its name
 	Hint  string // the file by which alone this host knows of it; "": the settings or the command name it
+	// Policy returns its retention, or nil if that is unknown. It may be nil itself.
+	Policy func() Retains
 }
 
 // BacksUpInto reports whether a repository is known to be this host's own, and not a copy that another one fills.
@@ -165,6 +167,7 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 		if !rec.Round.HasFault {
 			r.removeKept(ctx)
 			rec.Since, rec.IsPartial = rec.Round.Began, rec.Round.IsPartial
+			r.endEmptied(ctx)
 		}
 		rec.Round = auditstate.Round{}
 		damagereport.DropEmptied(ctx, r.Repository, r.of.ID())

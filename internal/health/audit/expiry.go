@@ -42,6 +42,11 @@ func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objections error) 
 	if r.hasAllSizes(ctx, e) {
 		return nil
 	}
+	if point := r.of.MissingMount(ctx); point != "" && e.IsRetained { // what the path shows is on another disk
+		why := fault.New(nil, "%s is not mounted", r.Place).
+			Remedy("mount %s, then on the master: %s", fault.Quote(point), fault.Run("ship"))
+		return r.lagsAt(r.of.UnmountedAt(ctx), why)
+	}
 	defer r.reportHealing(ctx)
 	last, err := r.readExpiring(ctx, e)
 	var lost error

@@ -34,6 +34,9 @@ func (r *run) reportHealing(ctx context.Context) {
 	}
 	r.Log.Warn("lost or damaged files were restored", "repository", r.Place, "files", r.Healed, "file", r.firstFile,
 		"next", findCause)
+	if r.of.WasEmptied(ctx) { // that has its own warning, and a new disk has had no damage
+		return
+	}
 	h := auditstate.Healing{At: r.now, Files: r.Healed, First: r.firstFile}
 	if _, err := r.of.AddHealing(context.WithoutCancel(ctx), h, r.incidentBegan(ctx)); err != nil {
 		r.Log.Warn("cannot record that, so check does not notice repeated damage", "err", err)

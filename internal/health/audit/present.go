@@ -54,12 +54,16 @@ func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 	}
 	r.isSuspected, r.isRetry = o.Suspicion != "", o.Retries
 	isEarly := o.IsAsked || r.isSuspected && o.Suspicion != r.record.Suspicion ||
-		r.record.IsPostponed && !r.of.WasEmptied(ctx)
+		r.record.IsPostponed && r.of.MissingMount(ctx) == ""
 	if !isEarly && !r.isDue(o) {
 		return Result{}
 	}
 	if r.isSuspected && !c.IsOwn && s.CompareEntries(ctx, c) && BacksUpInto(s.Repository) { // the source comes first
-		s.Turn(ctx, Copy{Place: s.Repository, Dir: string(s.Repository), IsOwn: true}, Occasion{IsAsked: true})
+		own := Copy{Place: s.Repository, Dir: string(s.Repository), IsOwn: true}
+		if i := slices.IndexFunc(s.Copies, func(c Copy) bool { return c.IsOwn }); i >= 0 {
+			own = s.Copies[i]
+		}
+		s.Turn(ctx, own, Occasion{IsAsked: true})
 	}
 	known := r.record.Failure
 	res := r.do(ctx, func(ctx context.Context) error {
@@ -189,6 +193,7 @@ func (r *run) period(began time.Time) time.Duration {
 // begin examines all but the blobs.
 func (r *run) begin(ctx context.Context) (*inventory, error) {
 	r.of.Renew(ctx)
+	r.planRefill(ctx)
 	s, err := r.settleSuspects(ctx)
 	if err != nil {
 		return nil, err

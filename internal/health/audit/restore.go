@@ -131,7 +131,7 @@ func (r *run) findHeir(s *survey) repository.Stamp {
 // mendLog puts back entries, names and .dat files.
 func (r *run) mendLog(ctx context.Context, s *survey) {
 	recorded := s.recorded
-	if !r.IsOwn { // a shipment forgets the lost end of a target
+	if !r.IsOwn && !s.isOtherDisk { // a shipment forgets the lost end of a target
 		known, _ := r.of.Reaches(ctx) // the survey reports that
 		if n := len(known) - 1; n >= 0 && known[n].Last.Compare(recorded.Name) > 0 &&
 			s.size(known[n].Last.Path()) == absent {

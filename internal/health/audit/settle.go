@@ -84,9 +84,10 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			if r.problem = nil; len(s.problems) > 0 {
 				r.problem = s.problems[0]
 			}
-			if r.vanished = r.unrestored(s); len(s.postponed) > 0 || r.awaitsRefill(ctx) {
+			if r.vanished = r.unrestored(s); len(s.postponed) > 0 {
 				r.record.IsPostponed = r.depth == auditstate.Present
 			}
+			r.endLosses(ctx, s)
 			r.heir, r.unnoted, r.last = r.findHeir(s), r.noteChanges(ctx, s), s
 			return s, nil
 		}

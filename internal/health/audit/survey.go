@@ -32,7 +32,8 @@ type survey struct {
 	changes, noted   auditstate.Changes // see checkEnds
 	unlike           auditstate.Changes // the entry that this host has published last, if it is not there as it was
 	vanished         []auditstate.Reach // see findVanished
-	postponed        []auditstate.Reach // have vanished with the whole copy, which may be a mount point
+	postponed        []auditstate.Reach // have vanished with the mount of the copy
+	isOtherDisk      bool               // the records are of the disk that was at this path before
 	lists            []blobs            // of all chains, except those in oldLists
 	oldLists         *oldLists
 	newest           part             // with the files of its bases
@@ -111,11 +112,8 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 	if r.IsOwn {
 		s.findLostEnd()
 	}
-	if err := s.findVanished(ctx, r.now); err != nil {
+	if err := r.findVanished(ctx, s); err != nil {
 		return nil, err
-	}
-	if len(s.vanished) > 0 && !r.IsOwn && r.of.WasEmptied(ctx) {
-		s.vanished, s.postponed = nil, s.vanished
 	}
 	s.memos.sweep(ctx)
 	s.oldLists.sweep(ctx)

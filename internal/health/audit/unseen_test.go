@@ -21,6 +21,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/health/audit"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
@@ -136,7 +137,6 @@ func TestAnEmptiedTargetMissesTheChainThatNoFullHasEnded(t *testing.T) {
 		s.emptyTarget()
 		s.Backup(restoretest.AsFull)
 		s.ship()
-		require.NoError(t, os.Remove(s.first(s.own, `\.healed$`))) // a person has looked at the mount
 		require.NoError(t, s.nextDay(s.target).Damage)
 		require.Equal(t, s.files(s.own, needed), s.files(s.target, `^log/.*\d$|fsz$`), nth)
 	}
@@ -154,11 +154,8 @@ func TestTheOldChainsOfAnEmptiedTargetOutliveAKilledAudit(t *testing.T) {
 		s.Step(1)
 		isKilled = s.kills("audit", nth)
 		good := s.files(s.own, needed)
-		_, err = prune(t.Context(), s.Site, false)
-		require.NoError(t, err)
-		require.Equal(t, good, s.files(s.own, needed), nth)
-		s.turn(s.target)
-		require.Len(t, s.files(s.own, `^findings/audit-.*damage$`), 1, "for the prunes of other hosts")
+		require.NoError(t, s.nextDay(s.target).Damage, nth)
+		require.Equal(t, good, s.files(s.target, `^log/.*\d$|fsz$`), nth)
 	}
 }
 
@@ -170,8 +167,7 @@ func TestAnEmptiedRepositoryIsKnownWhereverItsBackupWasKilled(t *testing.T) {
 		_, err := transport.Continue(t.Context(), transport.ContinueOptions{Repository: s.Repo, Data: s.G.Path(),
 			Targets: []string{string(s.Shipped)}})
 		require.NoError(t, err)
-		expiry := audit.Expiry{From: s.Shipped, Goes: func(string) bool { return true }}
-		require.ErrorContains(t, s.Outlive(t.Context(), s.own, expiry), "was empty", nth)
+		require.True(t, auditstate.OfOwn(s.Repo).WasEmptied(t.Context()), nth)
 	}
 }
 

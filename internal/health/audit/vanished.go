@@ -17,7 +17,15 @@ import (
 )
 
 // findVanished compares the chains with those that the copy is known to have had, and notes how far they reach now.
-func (s *survey) findVanished(ctx context.Context, now time.Time) error {
+// A chain that the policy of the copy would have removed has not vanished.
+func (r *run) findVanished(ctx context.Context, s *survey) error {
+	away := r.of.AwayDisks(ctx)
+	hasLeft := func(a auditstate.Away) bool { return a.Head == s.Past.Head }
+	if s.Past.Head.Compare(s.recorded.Name) < 0 && slices.ContainsFunc(away, hasLeft) {
+		s.recorded, s.isOtherDisk = s.Past.Head, true // the next shipment exchanges the records
+		return nil
+	}
+
 	known, unread := s.memos.Reaches(ctx)
 	zeros, listing := map[int]history.Ref{}, s.Past.Listing
 	all, _ := s.Repo.Log().Zeros(ctx, s.Past.Head) // the catalog has read them
@@ -25,7 +33,7 @@ func (s *survey) findVanished(ctx context.Context, now time.Time) error {
 		zeros[e.Epoch] = e.Ref()
 	}
 	var reaches []auditstate.Reach
-	for _, was := range slices.Concat(known, s.inherited(ctx, known, now)) {
+	for _, was := range slices.Concat(known, s.inherited(ctx, known, r.now)) {
 		zero, hasZero := zeros[was.Last.Epoch]
 		isOfOther := hasZero && (zero != cmp.Or(was.Zero, zero) || !s.Past.Timeline.Has(was.Last.Name))
 		isThere := s.size(was.Last.Path()) != absent
@@ -38,16 +46,39 @@ func (s *survey) findVanished(ctx context.Context, now time.Time) error {
 			reaches, s.vanished = append(reaches, was), append(s.vanished, was)
 		}
 	}
+	hasGained := false
 	for _, chain := range repository.ByChain(s.Past.Increments) {
 		last, stamp := chain[len(chain)-1].Entry, chain[0].Stamp
 		is := auditstate.Reach{Chain: last.Data.Chain, Last: last.Ref(), Zero: zeros[last.Epoch], Stamp: stamp}
 		isKept := slices.ContainsFunc(reaches, func(was auditstate.Reach) bool { return was.Chain == is.Chain })
 		if !isKept && !slices.Contains(s.troubled, stamp) && !s.isKilled(chain) && s.size(is.Last.Path()) != absent {
 			reaches = append(reaches, is)
+			hasGained = hasGained || isUnknownAmong(known, is)
 		}
 	}
+
+	// No disk gains an old chain, so this is another one. Its log has ended like that of the last, or is not known.
+	isOtherDisk := hasGained && len(away) > 0
+	var notMissed []auditstate.Reach
+	if isOtherDisk {
+		notMissed = slices.Clone(s.vanished)
+	} else if len(s.problems) == 0 { // else a retained chain may need the vanished one
+		notMissed = r.expired(ctx, s, s.vanished)
+	}
+	isNotMissed := func(was auditstate.Reach) bool { return slices.Contains(notMissed, was) }
+	s.vanished, reaches = slices.DeleteFunc(s.vanished, isNotMissed), slices.DeleteFunc(reaches, isNotMissed)
 	_ = s.memos.ReplaceReaches(ctx, known, reaches) // a full disk must not stop a prune; the known ones then stay
+
+	if len(s.vanished) > 0 && r.of.MissingMount(ctx) != "" { // they must not fill the disk below
+		s.vanished, s.postponed = nil, s.vanished
+	}
 	return unread
+}
+
+// isUnknownAmong reports whether a chain is none of the known ones, and older than one of them.
+func isUnknownAmong(known []auditstate.Reach, is auditstate.Reach) bool {
+	return !slices.ContainsFunc(known, func(was auditstate.Reach) bool { return was.Chain == is.Chain }) &&
+		slices.ContainsFunc(known, func(was auditstate.Reach) bool { return was.Chain.Compare(is.Chain) > 0 })
 }
 
 // inherited returns the vanished chains of which only the copy's note tells, unless this run has given them up.
@@ -56,15 +87,6 @@ func (s *survey) inherited(ctx context.Context, known []auditstate.Reach, now ti
 		isGivenUp := func(h auditstate.Healing) bool { return h.Lost == string(was.Stamp) && h.At.Equal(now) }
 		return slices.Contains(known, was) || slices.ContainsFunc(s.memos.Healings(ctx, now), isGivenUp)
 	})
-}
-
-// hasForgottenChains reports whether the copy is an emptied repository. Its records have gone with it, so any chain of
-// a target may be one that it had.
-func (r *run) hasForgottenChains(ctx context.Context) bool { return r.IsOwn && r.of.WasEmptied(ctx) }
-
-// awaitsRefill is hasForgottenChains for a site with targets. Without any, no prune can add to the loss.
-func (r *run) awaitsRefill(ctx context.Context) bool {
-	return r.hasForgottenChains(ctx) && !r.isAlone()
 }
 
 // restoreChains puts back the entries of the vanished chains; the next survey misses their files. A chain that no copy
@@ -78,16 +100,27 @@ func (r *run) restoreChains(ctx context.Context, s *survey) {
 		if err == errNoCopy && len(s.problems) > 0 { // one of them may be this loss
 			return true
 		} else if err == errNoCopy {
-			r.Log.Warn("backups have vanished, and no other copy has them", "repository", r.Place, "chain", was.Stamp,
-				"next", findCause)
-			_, err = r.of.AddHealing(ctx, auditstate.Healing{At: r.now, Lost: string(was.Stamp)}, r.now)
-			if err == nil {
-				err = r.of.ReplaceReaches(ctx, []auditstate.Reach{was}, nil)
-			}
+			err = r.giveUp(ctx, was)
 		}
 		r.hinder(err)
 		return err == nil
 	})
+}
+
+// giveUp records that no copy has a vanished chain, and forgets the chain. A new disk has not lost it.
+func (r *run) giveUp(ctx context.Context, was auditstate.Reach) error {
+	if emptied, _ := r.of.Emptied(ctx); emptied.IsNewDisk {
+		r.Log.Info("only the former disk has a chain", "repository", r.Place, "chain", was.Stamp)
+		return r.of.ReplaceReaches(ctx, []auditstate.Reach{was}, nil)
+	}
+
+	r.Log.Warn("backups have vanished, and no other copy has them", "repository", r.Place, "chain", was.Stamp,
+		"next", findCause)
+	loss := auditstate.Healing{At: r.now, Lost: string(was.Stamp), LostReach: was}
+	if _, err := r.of.AddHealing(ctx, loss, r.now); err != nil {
+		return err
+	}
+	return r.of.ReplaceReaches(ctx, []auditstate.Reach{was}, nil)
 }
 
 // restoreChain writes the last entry last, so that the next turn continues after a crash.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/diskspace"
 )
 
 // Forget removes the evidence of a copy that is empty again. It still misses its chains.
@@ -14,28 +15,82 @@ func (o Of) Forget(ctx context.Context) error {
 	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(endsExt))
 }
 
-// NoteEmptied is Forget, and makes check warn until a person has looked.
-func (o Of) NoteEmptied(ctx context.Context) error {
-	now, err := clock.Now()
-	if err = cmp.Or(err, o.Forget(ctx)); err == nil && !o.WasEmptied(ctx) {
-		_, err = o.AddHealing(ctx, Healing{At: now.UTC(), WasEmpty: true}, now)
-	}
-	return err
+// EmptiedOn returns the record for a copy that is found empty on a file system, and had its backups on an earlier one.
+// Either may be unknown.
+func EmptiedOn(now, earlier diskspace.Mount) Healing {
+	return Healing{WasEmpty: true, MissingMount: now.Missing(earlier), IsNewDisk: now.Replaces(earlier)}
 }
 
-// NoteCopiedAgain is NoteEmptied for a copy that gets no regular shipments. No prune waits for it, and only a check
-// that has it as a target warns.
-func (o Of) NoteCopiedAgain(ctx context.Context) error {
+// NoteEmptied is Forget, and makes check warn until the audit ends that. h is from EmptiedOn. The healings end, since
+// the copy may be on another disk.
+func (o Of) NoteEmptied(ctx context.Context, h Healing) error {
 	now, err := clock.Now()
-	isNoted := slices.ContainsFunc(o.Healings(ctx, now), Healing.IsLoss)
-	if err = cmp.Or(err, o.ForgetChains(ctx), o.Forget(ctx)); err == nil && !isNoted {
-		_, err = o.AddHealing(ctx, Healing{At: now.UTC(), WasEmpty: true, IsWholeCopy: true}, now)
+	if err = cmp.Or(err, o.Forget(ctx)); err != nil {
+		return err
 	}
-	return err
+
+	known, _ := o.Emptied(ctx)
+	h.At, h.MissingMount = now.UTC(), cmp.Or(h.MissingMount, known.MissingMount)
+	losses := slices.DeleteFunc(o.Healings(ctx, now), func(was Healing) bool { return was.Lost == "" || h.IsNewDisk })
+	return o.writeHealings(ctx, append(losses, h))
+}
+
+// NoteCopiedAgain is NoteEmptied for a copy that gets no regular shipments. It misses no chain, and only a check that
+// has it as a target warns.
+func (o Of) NoteCopiedAgain(ctx context.Context, h Healing) error {
+	h.IsWholeCopy = true
+	return cmp.Or(o.ForgetChains(ctx), o.NoteEmptied(ctx, h))
+}
+
+// Emptied returns the record of NoteEmptied, if its warning stands.
+func (o Of) Emptied(ctx context.Context) (Healing, bool) {
+	for _, h := range slices.Backward(o.Healings(ctx, time.Time{})) {
+		if h.WasEmpty {
+			return h, true
+		}
+	}
+	return Healing{}, false
 }
 
 // WasEmptied reports whether the warning of NoteEmptied stands.
 func (o Of) WasEmptied(ctx context.Context) bool {
-	return slices.ContainsFunc(o.Healings(ctx, time.Time{}),
-		func(h Healing) bool { return h.WasEmpty && !h.IsWholeCopy })
+	_, ok := o.Emptied(ctx)
+	return ok
+}
+
+// MissingMount returns the mount point of the copy if nothing was mounted there at the last backup or shipment, and
+// otherwise "". What the path shows then is on the disk below.
+func (o Of) MissingMount(ctx context.Context) string {
+	h, _ := o.Emptied(ctx)
+	return h.MissingMount
+}
+
+// NoteMounted ends the warning of a missing mount point if that has a file system again.
+func (o Of) NoteMounted(ctx context.Context, now diskspace.Mount) error {
+	return o.EndHealings(ctx, func(h Healing) bool { return h.MissingMount != "" && now.Has(h.MissingMount) })
+}
+
+// NoteRefilling records that the reaches of an emptied repository have the chains that it gets from its targets.
+func (o Of) NoteRefilling(ctx context.Context) error {
+	all := read[[]Healing](ctx, o, healedExt)
+	for i, h := range all {
+		all[i].IsRefilling = h.WasEmpty
+	}
+	return o.writeHealings(ctx, all)
+}
+
+// EndHealings removes the records whose cause has gone. It writes nothing if there is none.
+func (o Of) EndHealings(ctx context.Context, hasEnded func(Healing) bool) error {
+	all := read[[]Healing](ctx, o, healedExt)
+	if !slices.ContainsFunc(all, hasEnded) {
+		return nil
+	}
+	return o.writeHealings(ctx, slices.DeleteFunc(all, hasEnded))
+}
+
+func (o Of) writeHealings(ctx context.Context, all []Healing) error {
+	if len(all) == 0 {
+		return o.Repository.Remove(ctx, o.File(healedExt))
+	}
+	return o.write(ctx, healedExt, all)
 }

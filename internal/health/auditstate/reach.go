@@ -31,15 +31,24 @@ type Reach struct {
 	Stamp repository.Stamp `json:"stamp"`       // names the chain in messages
 }
 
-const reachExt = "reach-"
+const (
+	reachExt = "reach-"
+	maxReach = 16 << 20 // bytes of an Away
+)
 
-func (o Of) encode(r Reach) (name string, content []byte) {
+// encode returns the file of a Reach or an Away.
+func (o Of) encode(r any) (name string, content []byte) {
 	content, _ = json.Marshal(r) // it has only numbers and strings
 	return o.File(fmt.Sprintf("%s%.16x", reachExt, sha256.Sum256(content))), content
 }
 
 // Reaches returns the known ones, the oldest first. It removes those that are damaged, so that they are noted again.
-func (o Of) Reaches(ctx context.Context) (all []Reach, _ error) {
+func (o Of) Reaches(ctx context.Context) ([]Reach, error) {
+	all, _, err := o.readReaches(ctx)
+	return all, err
+}
+
+func (o Of) readReaches(ctx context.Context) (all []Reach, away []Away, _ error) {
 	files, err := dirlimit.ListIfAny(ctx, o.Repository, Dir)
 	prefix := o.File(reachExt)
 	for _, f := range files {
@@ -48,11 +57,16 @@ func (o Of) Reaches(ctx context.Context) (all []Reach, _ error) {
 			continue
 		}
 		var r Reach
-		b, unread := backend.ReadSmall(ctx, o.Repository, name, 1<<10)
-		_ = json.Unmarshal(b, &r) // the name shows damage
-		switch want, _ := o.encode(r); {
-		case want == name:
+		var a Away
+		b, unread := backend.ReadSmall(ctx, o.Repository, name, maxReach)
+		_, _ = json.Unmarshal(b, &r), json.Unmarshal(b, &a) // the name shows damage
+		asReach, _ := o.encode(r)
+		asAway, _ := o.encode(a)
+		switch {
+		case name == asReach:
 			all = append(all, r)
+		case name == asAway:
+			away = append(away, a)
 		case unread == nil, errors.Is(unread, fault.Corrupt):
 			_ = o.Repository.Remove(ctx, name)
 		case !errors.Is(unread, fs.ErrNotExist): // else a later one has replaced it
@@ -62,7 +76,8 @@ func (o Of) Reaches(ctx context.Context) (all []Reach, _ error) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Reach) int { return a.Last.Compare(b.Last.Name) })
-	return all, err
+	slices.SortStableFunc(away, func(a, b Away) int { return a.Head.Compare(b.Head.Name) })
+	return all, away, err
 }
 
 // ReplaceReaches adds the new ones, and then removes those that are only in was. A crash leaves, at the point:

@@ -28,8 +28,9 @@ const (
 // Dir is the directory of the records in the repository.
 const Dir = "hints"
 
-// repeatWindow is the time within which a second healing of a copy counts as repeated damage.
-const repeatWindow = 30 * 24 * time.Hour
+// Window is the time within which a second healing of a copy counts as repeated damage. Recovery points that no copy
+// can give back are reported for at most as long.
+const Window = 30 * 24 * time.Hour
 
 // Record is about one copy and one depth.
 type Record struct {
@@ -48,7 +49,7 @@ type Record struct {
 	Suspicion string `json:"suspicion,omitempty"`
 	// Reported is the problem of the last finding that a round has recorded.
 	Reported string `json:"reported,omitempty"`
-	// IsPostponed: the copy was emptied, and a round is due as soon as a person has cleared that warning.
+	// IsPostponed: the mount of the copy is missing, and a round is due as soon as that warning has ended.
 	IsPostponed bool `json:"is_postponed,omitempty"`
 	// PutOff is since when rounds have left files for lack of space; zero: the last one has left none.
 	PutOff time.Time `json:"put_off_since,omitzero"`
@@ -73,13 +74,21 @@ type Healing struct {
 	First string    `json:"first_file"`
 	// WasEmpty: the whole copy was gone, and a backup has begun it anew. It may be below a mount point.
 	WasEmpty bool `json:"was_empty,omitempty"`
+	// MissingMount, with WasEmpty: the copy was on a file system at this mount point, and none is mounted there.
+	MissingMount string `json:"missing_mount,omitempty"`
+	// IsNewDisk, with WasEmpty: the copy is on another file system than before, which has never had the backups.
+	IsNewDisk bool `json:"is_new_disk,omitempty"`
+	// IsRefilling, with WasEmpty: see NoteRefilling.
+	IsRefilling bool `json:"is_refilling,omitempty"`
 	// IsWholeCopy, with WasEmpty: the copy has only ever been sent as a whole, as a script does for a tape.
 	IsWholeCopy bool `json:"is_whole_copy,omitempty"`
 	// Lost is the stamp of a chain that has vanished, wholly or from some entry on, and that no other copy had.
 	Lost string `json:"lost_chain,omitempty"`
+	// LostReach is how far the copy had that chain; zero in a record of release 1.0.
+	LostReach Reach `json:"lost_reach,omitzero"`
 }
 
-// IsLoss reports whether recovery points are gone. That is reported until a person removes the record.
+// IsLoss reports whether recovery points are gone.
 func (h Healing) IsLoss() bool { return h.WasEmpty || h.Lost != "" }
 
 // Of names the records of one copy.
@@ -135,14 +144,14 @@ func (o Of) Renew(ctx context.Context) {
 
 const healedExt = "healed"
 
-// HealingsPath returns the file that a person removes to acknowledge repeated damage.
+// HealingsPath returns the file that a person removes to end its warnings early.
 func (o Of) HealingsPath() string { return o.Repository.Path(o.File(healedExt)) }
 
-// Healings returns those of the last repeatWindow, the oldest first. Two or more are repeated damage. One that
-// IsLoss does not expire.
+// Healings returns those of the last Window, the oldest first. Two or more are repeated damage. One that WasEmpty does
+// not expire: the audit ends it.
 func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {
 	for _, h := range read[[]Healing](ctx, o, healedExt) {
-		if h.IsLoss() || now.Sub(h.At).Abs() < repeatWindow {
+		if h.WasEmpty || now.Sub(h.At).Abs() < Window {
 			recent = append(recent, h)
 		}
 	}

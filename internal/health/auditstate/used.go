@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/nodename"
 )
 
@@ -34,6 +35,8 @@ type usedCopies struct {
 	Repositories []string `json:"repositories,omitempty"`
 	Targets      []string `json:"targets,omitempty"`
 	Blobs        string   `json:"blob_directory,omitempty"`
+	// Disks are by the hashes in Repositories.
+	Disks map[string]usedDisk `json:"disks,omitempty"`
 	// Noted, in a state directory, is a time by which each known log of the repository had begun.
 	Noted time.Time `json:"noted_at,omitzero"`
 }
@@ -63,11 +66,15 @@ func add(hashes *[]string, where string) (isNew bool) {
 // NoteRepository records a backup into a repository. A state directory may go with its container, so the repository
 // is marked unless the record is beside Data.fs.
 func (u Used) NoteRepository(repo backend.Dir) {
+	mount := diskspace.MountOf(repo.String())
+	_ = OfOwn(repo).NoteMounted(context.Background(), mount) // else the next backup does
 	isNoted := u.change(repo, func(all *usedCopies, unread error) bool {
 		isNewLog := !u.isBesideData() && all.noteLog(context.Background(), repo)
 		isNewDir := u.Blobs != "" && u.Blobs != all.Blobs
 		all.Blobs = cmp.Or(u.Blobs, all.Blobs)
-		return add(&all.Repositories, repo.String()) || isNewLog || isNewDir || unread != nil || all.usedBy != u.by()
+		isNew := add(&all.Repositories, repo.String())
+		isMoved := all.setDisk(repo, func(d *usedDisk) { d.Mount = cmp.Or(mount, d.Mount) })
+		return isNew || isMoved || isNewLog || isNewDir || unread != nil || all.usedBy != u.by()
 	})
 	if !isNoted || !u.isBesideData() {
 		mark(repo)
@@ -84,8 +91,13 @@ func (u Used) BlobDirectory() string {
 // older log is that of a rotated disk.
 func (all *usedCopies) noteLog(ctx context.Context, repo backend.Dir) (isNew bool) {
 	first, err := repository.ReadLog(repo).Read(ctx, history.Name{Epoch: 1})
-	if !all.Noted.IsZero() && (err != nil || !first.Created.After(all.Noted) || OfOwn(repo).NoteEmptied(ctx) != nil) {
-		return false
+	if !all.Noted.IsZero() {
+		if err != nil || !first.Created.After(all.Noted) {
+			return false
+		}
+		if OfOwn(repo).NoteEmptied(ctx, Healing{WasEmpty: true}) != nil {
+			return false
+		}
 	}
 	if all.Noted, _ = clock.Now(); err == nil && first.Created.After(all.Noted) { // the backup has needed the clock
 		all.Noted = first.Created

@@ -7,26 +7,32 @@ func Unexamined(again fault.Command) Kind {
 	return kind(Warning, fault.Stepf("run %s, and correct any error that it reports", again))
 }
 
-// RepeatedDamage is the kind of a copy that was healed several times. record is the file that lists the healings.
+// RepeatedDamage is the kind of a copy that was healed several times, or has lost a chain. record is the file that
+// lists the healings.
 func RepeatedDamage(record string) Kind {
 	return kind(Warning, fault.Stepf("find the cause, such as a failing disk, a cleanup job or a lifecycle rule; "+
-		"then clear this warning: rm %s", fault.Quote(record)))
+		"this warning ends within 30 days, or at once with: rm %s", fault.Quote(record)))
+}
+
+// Unmounted is the kind of a copy whose backups go to the disk below its mount point. record is as for
+// RepeatedDamage.
+func Unmounted(point, record string) Kind {
+	return kind(Warning, fault.Stepf("mount %s; the next backup then ends this warning\n"+
+		"if the backups are to stay on the disk below: rm %s", fault.Quote(point), fault.Quote(record)))
 }
 
 // Emptied is the kind of a target that a backup has found empty. record is as for RepeatedDamage.
 func Emptied(record string) Kind {
-	return kind(Warning, fault.Stepf("mount its file system, or find out what has emptied it; then clear this "+
-		"warning: rm %s\nthen restore the older backups that it is known to have had: %s",
-		fault.Quote(record), fault.Run("ship")))
+	return kind(Warning, fault.Stepf("check its mount, or find out what has emptied it\n"+
+		"the next daily audit ends this warning if the target is complete; to clear it now: rm %s",
+		fault.Quote(record)))
 }
 
-// EmptiedRepository is Emptied for the master's repository. No record says which chains it had, and a target may
-// have more than it has room for, so a person decides.
+// EmptiedRepository is Emptied for the master's repository, whose records have gone with it.
 func EmptiedRepository(record string) Kind {
-	return kind(Warning, fault.Stepf("find the cause, such as a missing mount or a cleanup job; to go on without "+
-		"the earlier backups in the repository: rm %s\n"+
-		"if a target has them, you can copy them back: see \"The repository is lost\" in the manual",
-		fault.Quote(record)))
+	return kind(Warning, fault.Stepf("find the cause, such as a missing mount or a cleanup job\n"+
+		"this warning ends when the audit has restored the earlier backups from a target, or within 30 days; to "+
+		"clear it now: rm %s", fault.Quote(record)))
 }
 
 // Unlocked is the kind of a file whose object lock, as read from the bucket, is missing or about to end.

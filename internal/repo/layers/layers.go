@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/sys/diskspace"
 )
 
 // Over returns a place that knows its lowest layer. A further wrapper hides that again.
@@ -27,6 +28,12 @@ func Storage(place backend.Place) backend.Place {
 		return l.storage
 	}
 	return place
+}
+
+// Mounted is storage on the file system of another host.
+type Mounted interface {
+	// Mount returns the zero value if the file system cannot be determined.
+	Mount(ctx context.Context) diskspace.Mount
 }
 
 // Locks are the object locks of a bucket.

@@ -3,6 +3,7 @@
 package diskspace
 
 import (
+	"fmt"
 	"io/fs"
 
 	"golang.org/x/sys/unix"
@@ -11,6 +12,7 @@ import (
 // Disk is the state of a file system, as an account without privileges can use it.
 type Disk struct {
 	Device uint64 // equal for two paths on one file system
+	ID     string // of the file system, where it has one; unlike Device, it usually moves with its disk
 	Size   int64  // in bytes; 0: the file system reports no size, and Free means nothing
 	Free   int64  // in bytes
 	Files  int64  // that can still be created; -1: there is no limit
@@ -32,6 +34,9 @@ func At(path string) (Disk, error) {
 	}
 	block := int64(st.Bsize)
 	disk := Disk{Device: uint64(file.Dev), Size: int64(st.Blocks) * block, Free: int64(st.Bavail) * block, Files: -1}
+	if st.Fsid != (unix.Fsid{}) {
+		disk.ID = fmt.Sprintf("%x", st.Fsid.Val)
+	}
 	if st.Files > 0 { // Btrfs creates inodes when it needs them
 		disk.Files = int64(st.Ffree)
 	}

@@ -64,11 +64,14 @@ func resumeChangedEntry(s *site) {
 	s.run("bms2", "verify -r bms1/repo")
 }
 
-// The warning about a lost chain never expires.
+// The warning about a lost chain ends after 30 days, since no policy is known.
 func resumeLostChain(s *site) {
-	s.clock = s.clock.AddDate(1, 0, 0)
+	const warning = "WARNING " + siteRoot + "/bms1/repo has lost backups of the chain"
 	s.audit("")
-	require.Contains(s.t, s.problems(""), "WARNING "+siteRoot+"/bms1/repo has lost backups of the chain")
+	require.Contains(s.t, s.problems(""), warning)
+	s.clock = s.clock.AddDate(0, 0, 30)
+	s.audit("")
+	require.NotContains(s.t, s.problems(""), warning)
 }
 
 // A record that cannot be read makes every copy count as used, so the new target must cause no warning.

@@ -76,29 +76,25 @@ func resumeDamagedRepozo(s *site) {
 
 func resumeEmptiedTarget(s *site) {
 	s.requireRetained("bms1/repo", emptiedReport, "damaged-target")
-	requireWarningLasts(s, emptiedTarget)
+	require.Contains(s.t, s.problems("--target share"), emptiedTarget)
 
-	s.remove("bms1/repo/hints/*.healed") // as check advises
-	s.run("bms1", "ship -r bms1/repo --to share")
+	s.audit("--ship share")
 	s.requireChains("share", 1, 2)
+	require.NotContains(s.t, s.problems("--target share"), emptiedTarget)
 	s.requirePruned("bms1/repo")
 }
 
 func resumeEmptiedRepository(s *site) {
 	s.requireRetained("bms1/repo", emptiedReport, "damaged-target")
 	s.requireRetained("share", sourceReport, "damaged-elsewhere")
-	requireWarningLasts(s, emptiedRepository)
 
-	s.remove("bms1/repo/hints/*.healed") // as check advises
+	// No policy says which of the target's chains the repository should have, so it gets none.
 	s.audit("--ship share")
+	require.Contains(s.t, s.problems("--target share"), emptiedRepository)
 	s.run("bms1", "ship -r bms1/repo --to share")
 	s.requirePruned("bms1/repo", "share")
-}
 
-// requireWarningLasts requires that check still warns after the next audit, and that prune still removes nothing.
-func requireWarningLasts(s *site, warning string) {
+	s.clock = s.clock.AddDate(0, 0, 30)
 	s.audit("--ship share")
-	require.Contains(s.t, s.problems("--target share"), warning)
-	removed, _ := s.prune("bms1/repo", "")
-	require.Zero(s.t, removed)
+	require.NotContains(s.t, s.problems("--target share"), emptiedRepository)
 }

@@ -38,7 +38,8 @@ type Runner struct {
 	Data    string // that is backed up; "": the command only ships, and audits no live blobs
 	IsLive  bool
 	To      transport.Options // with the logger
-	Retries bool              // see audit.Occasion
+	Policy  Policy
+	Retries bool // see audit.Occasion
 
 	// endings has the last outcome of the work on each copy: "" is the repository.
 	endings sync.Map
@@ -115,6 +116,7 @@ func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
 	s := OpenSite(a.DB, a.Repo, a.Targets, a.To)
 	defer s.Close()
 	s.Blobs, s.MayWrite = a.Blobs, true
+	a.Policy.Apply(s, a.DB.Repository, a.Targets)
 	for i, where := range append([]site.Address{{}}, a.Targets...) {
 		known, _ := a.endings.Load(where.String())
 		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || audit.BacksUpInto(a.Repo)) {
@@ -143,6 +145,7 @@ func (a *Runner) Heal(ctx context.Context) {
 	defer cancel()
 	s := OpenSite(a.DB, a.Repo, a.Targets, a.To)
 	defer s.Close()
+	a.Policy.Apply(s, a.DB.Repository, a.Targets)
 	if s.Blobs, s.MayWrite = a.Blobs, true; audit.BacksUpInto(a.Repo) {
 		s.Turn(ctx, s.Copies[0], audit.Occasion{IsAsked: true})
 	}

@@ -1,0 +1,71 @@
+package audit
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/health/auditstate"
+)
+
+// The warnings among the healings of a copy end here. If a record cannot be removed, the next round tries again.
+
+// endLosses ends the warnings of the lost chains that are back, or that the policy of the copy would have removed.
+func (r *run) endLosses(ctx context.Context, s *survey) {
+	if s.Catalog == nil || s.isOtherDisk {
+		return
+	}
+	var lost []auditstate.Reach
+	for _, h := range r.of.Healings(ctx, r.now) {
+		if was, ok := lostChain(h); ok {
+			lost = append(lost, was)
+		}
+	}
+	expired := r.expired(ctx, s, lost)
+	_ = r.of.EndHealings(ctx, func(h auditstate.Healing) bool {
+		was, ok := lostChain(h)
+		isBack := was.Last != history.Ref{} && s.size(was.Last.Path()) != absent
+		return ok && (isBack || slices.Contains(expired, was))
+	})
+}
+
+// lostChain returns the chain of which a healing reports the loss.
+func lostChain(h auditstate.Healing) (was auditstate.Reach, ok bool) {
+	was = h.LostReach
+	was.Stamp = repository.Stamp(h.Lost)
+	return was, h.Lost != ""
+}
+
+// endEmptied follows a round that has found the copy complete. The round that refills a copy does not end the warning,
+// or no check might ever show the loss.
+func (r *run) endEmptied(ctx context.Context) {
+	h, ok := r.of.Emptied(ctx)
+	isComplete := r.Failure == nil && r.space.shortage == nil && h.MissingMount == ""
+	if !ok || !isComplete || r.record.Round.Began.Sub(h.At).Abs() < oneIncident {
+		return
+	}
+	if r.IsOwn && !h.IsRefilling && !h.IsNewDisk && !r.hasOutlived(ctx, h.At) {
+		return
+	}
+	_ = r.of.EndHealings(ctx, func(was auditstate.Healing) bool { return was.WasEmpty && !was.At.After(h.At) })
+}
+
+// hasOutlived reports whether the repository has lost its backups so long ago that this is no longer reported: its
+// policy would have removed the last of them, or the auditstate.Window has passed.
+func (r *run) hasOutlived(ctx context.Context, loss time.Time) bool {
+	if r.now.Sub(loss).Abs() >= auditstate.Window {
+		return true
+	}
+	repo, err := repository.Open(ctx, r.Repository)
+	if err != nil {
+		return false
+	}
+	p, ok := r.recoveryPoints(ctx, repo)
+	if !ok || len(p.chains) == 0 {
+		return false
+	}
+	refilled := min(repository.StampAt(loss), p.chains[0])
+	return p.hasExpired(repository.StampAt(refilled.Time().Add(-time.Second)), false)
+}

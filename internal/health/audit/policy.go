@@ -1,0 +1,94 @@
+package audit
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/health/auditstate"
+)
+
+// Retains reports for each of several recovery points, the newest first, whether a retention policy selects it.
+type Retains func(points []time.Time) []bool
+
+// recoveryPoints are those that a copy has or has had, with its policy.
+type recoveryPoints struct {
+	retains Retains
+	points  []repository.Stamp
+	chains  []repository.Stamp // the points that are full backups
+	names   []repository.NamedMoment
+}
+
+// recoveryPoints returns those of a repository's files under the policy of the copy. ok is false if that is unknown.
+func (r *run) recoveryPoints(ctx context.Context, repo *repository.Repository) (p recoveryPoints, ok bool) {
+	if r.Policy == nil {
+		return p, false
+	}
+	if p.retains = r.Policy(); p.retains == nil {
+		return p, false
+	}
+	names, err := repository.ReadNames(ctx, r.Repository) // it has those of all copies
+	if err != nil {
+		return p, false
+	}
+
+	p.names = names
+	for _, f := range repo.Files() {
+		p.points = append(p.points, f.Stamp)
+		if f.Kind == history.Full {
+			p.chains = append(p.chains, f.Stamp)
+		}
+	}
+	return p, true
+}
+
+// hasExpired reports whether the policy selects no point of a chain. hasUnknownEnd: the chain had later points than
+// the known ones; they are taken to reach until the next chain began.
+func (p recoveryPoints) hasExpired(chain repository.Stamp, hasUnknownEnd bool) bool {
+	isNamed := func(n repository.NamedMoment) bool { return n.Chain == chain || n.Chain == "" }
+	later := slices.DeleteFunc(slices.Clone(p.chains), func(s repository.Stamp) bool { return s <= chain })
+	if len(later) == 0 || slices.ContainsFunc(p.names, isNamed) {
+		return false
+	}
+
+	from, until := chain.Time(), slices.Min(later).Time()
+	times := []time.Time{from}
+	if hasUnknownEnd {
+		times = append(times, until.Add(-time.Second))
+	}
+	for _, point := range p.points {
+		times = append(times, point.Time())
+	}
+	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) })
+	times = slices.CompactFunc(times, time.Time.Equal)
+
+	for i, isRetained := range p.retains(times) {
+		if isRetained && !times[i].Before(from) && times[i].Before(until) {
+			return false
+		}
+	}
+	return true
+}
+
+// expired returns those of the missing chains that the policy of the copy would have removed by now.
+func (r *run) expired(ctx context.Context, s *survey, missing []auditstate.Reach) (expired []auditstate.Reach) {
+	if len(missing) == 0 {
+		return nil
+	}
+	p, ok := r.recoveryPoints(ctx, s.Repo)
+	if !ok {
+		return nil
+	}
+	for _, was := range missing {
+		p.points, p.chains = append(p.points, was.Stamp), append(p.chains, was.Stamp)
+	}
+	for _, was := range missing {
+		isOnlyFull := was.Last.Name == was.Chain && was.Chain != history.Name{}
+		if p.hasExpired(was.Stamp, !isOnlyFull) {
+			expired = append(expired, was)
+		}
+	}
+	return expired
+}

@@ -1,0 +1,130 @@
+package auditstate
+
+import (
+	"context"
+	"slices"
+
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/sys/crashpoint"
+)
+
+// Disks may take turns at the path of a target. The records are those of the disk that is there. When the log of a
+// target has gone back, the chains and healings are set aside. A log does not change while its disk is away, so its
+// last entry identifies the disk when it returns, on any kind of storage, and also if one disk began as a clone of
+// another.
+
+// Away is what is known of a disk that is away. It is stored like a Reach, and raises no alarm.
+type Away struct {
+	Head     history.Ref `json:"away_since"` // the last entry that was shipped there
+	Chains   []Reach     `json:"chains,omitempty"`
+	Healings []Healing   `json:"healings,omitempty"`
+}
+
+// maxAway is the number of disks that are remembered for a path; the one that has been away longest goes first. A disk
+// that is emptied or dies looks as if it were away.
+const maxAway = 32
+
+// AwayDisks returns the disks that are away from the path of the copy, the one with the oldest log first.
+func (o Of) AwayDisks(ctx context.Context) []Away {
+	_, away, _ := o.readReaches(ctx) // Reaches reports the error
+	return away
+}
+
+// UnmountedAt returns the last entry of the disk that belongs at a missing mount point, or zero if that is unknown.
+// The directory below a mount point is set aside without chains.
+func (o Of) UnmountedAt(ctx context.Context) history.Name {
+	for _, a := range slices.Backward(o.AwayDisks(ctx)) {
+		if len(a.Chains) > 0 {
+			return a.Head.Name
+		}
+	}
+	return history.Name{}
+}
+
+// Exchange is for a target whose log had reached left, and now ends before that, with found; zero: it has no log. It
+// sets the records aside. If found identifies a disk that was away, Exchange brings its records back and reports true;
+// the caller then records the new end of the log, and calls Returned. Otherwise the records also stay in force, since
+// the disk may be the same, and have lost its end or all.
+//
+// A crash leaves some chains of both disks in force, and the next shipment repeats the exchange. At the point:
+//
+//	"disk set aside"   the records of the former disk, both in force and set aside
+func (o Of) Exchange(ctx context.Context, left, found history.Ref) (isKnown bool, _ error) {
+	chains, away, err := o.readReaches(ctx)
+	if err != nil {
+		return false, err
+	}
+	var back Away
+	if i := slices.IndexFunc(away, func(a Away) bool { return a.Head == found }); i >= 0 {
+		back, isKnown = away[i], true
+	}
+
+	gone := Away{Head: left, Chains: slices.Clone(chains), Healings: read[[]Healing](ctx, o, healedExt)}
+	if err := o.setAside(ctx, gone.withoutChainsOf(back), away, found); err != nil {
+		return false, err
+	}
+	crashpoint.At(ctx, "disk set aside")
+	if !isKnown {
+		return false, nil
+	}
+
+	if err := o.ReplaceReaches(ctx, chains, back.Chains); err != nil {
+		return false, err
+	}
+	if err := o.writeHealings(ctx, back.Healings); err != nil {
+		return false, err
+	}
+	return true, o.Repository.Remove(ctx, o.File(string(Present))) // an audit of this disk is due
+}
+
+// Returned forgets that the disk whose log ended with head was away.
+func (o Of) Returned(ctx context.Context, head history.Ref) error {
+	return o.removeAway(ctx, slices.DeleteFunc(o.AwayDisks(ctx), func(a Away) bool { return a.Head != head }))
+}
+
+// withoutChainsOf corrects the records of a disk that was taken for another one, which has now returned.
+func (a Away) withoutChainsOf(other Away) Away {
+	if slices.ContainsFunc(a.Healings, func(h Healing) bool { return h.WasEmpty }) {
+		a.Chains = nil // it may not have received them yet; its next audit notes those that it has
+	}
+	a.Healings = slices.DeleteFunc(a.Healings, func(h Healing) bool {
+		return h.WasEmpty || slices.ContainsFunc(other.Chains, func(r Reach) bool { return string(r.Stamp) == h.Lost })
+	})
+	return a
+}
+
+// setAside stores the record of a disk, and removes those that it replaces. Two disks whose logs end alike cannot be
+// told apart, so they share a record with the chains that both have.
+func (o Of) setAside(ctx context.Context, gone Away, away []Away, found history.Ref) error {
+	var outdated []Away
+	for i, a := range away {
+		if a.Head == gone.Head {
+			gone.Chains = slices.DeleteFunc(gone.Chains, func(r Reach) bool { return !slices.Contains(a.Chains, r) })
+			gone.Healings = a.Healings
+		}
+		if a.Head == gone.Head || i <= len(away)-maxAway && a.Head != found {
+			outdated = append(outdated, a)
+		}
+	}
+
+	name, content := o.encode(gone)
+	isStored := func(a Away) bool {
+		stored, _ := o.encode(a)
+		return stored == name
+	}
+	if !slices.ContainsFunc(outdated, isStored) {
+		if err := o.Repository.Create(ctx, name, content); err != nil {
+			return err
+		}
+	}
+	return o.removeAway(ctx, slices.DeleteFunc(outdated, isStored))
+}
+
+func (o Of) removeAway(ctx context.Context, disks []Away) error {
+	var names []string
+	for _, a := range disks {
+		name, _ := o.encode(a)
+		names = append(names, name)
+	}
+	return o.Repository.Remove(ctx, names...)
+}

@@ -1,0 +1,72 @@
+package auditstate
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/sys/diskspace"
+)
+
+// The path of the master's repository may show another disk, or an empty mount point. The records of each are on that
+// disk, so only Used can compare them.
+
+// usedDisk is about the disk that has had the last backup at the path of a repository.
+type usedDisk struct {
+	// First is the first entry that was published after the disk came. The log of any earlier disk ends before it.
+	First history.Name    `json:"first_entry,omitzero"`
+	Mount diskspace.Mount `json:"mount,omitzero"`
+}
+
+func (u Used) disk(repo backend.Dir) usedDisk {
+	all, _ := u.read(repo) // the zero value claims nothing
+	return all.Disks[hashOf(repo.String())]
+}
+
+// setDisk reports whether the record has changed. It removes the disks of forgotten repositories.
+func (all *usedCopies) setDisk(repo backend.Dir, edit func(*usedDisk)) bool {
+	key := hashOf(repo.String())
+	disk := all.Disks[key]
+	edit(&disk)
+	if disk == all.Disks[key] {
+		return false
+	}
+
+	maps.DeleteFunc(all.Disks, func(key string, _ usedDisk) bool { return !slices.Contains(all.Repositories, key) })
+	if all.Disks == nil {
+		all.Disks = map[string]usedDisk{}
+	}
+	all.Disks[key] = disk
+	return true
+}
+
+// NoteDisk records that the log of the repository was begun, copied or continued by other means than this host's
+// backups, and that next is about to follow.
+func (u Used) NoteDisk(repo backend.Dir, next history.Name) {
+	u.change(repo, func(all *usedCopies, unread error) bool {
+		isKnown := unread == nil && has(all.Repositories, repo.String()) // else no earlier disk is known
+		return isKnown && all.setDisk(repo, func(d *usedDisk) { d.First = next })
+	})
+}
+
+// FirstOfLastDisk returns the entry of NoteDisk, or zero. A repository that ends before it has been away.
+func (u Used) FirstOfLastDisk(repo backend.Dir) history.Name { return u.disk(repo).First }
+
+// NoteEmptied is Of.NoteEmptied for the repository.
+func (u Used) NoteEmptied(ctx context.Context, repo backend.Dir) error {
+	return OfOwn(repo).NoteEmptied(ctx, u.emptied(repo))
+}
+
+// NoteIfUnmounted is NoteEmptied for a repository that has a log, if that is on the disk below its mount point.
+func (u Used) NoteIfUnmounted(ctx context.Context, repo backend.Dir) error {
+	if h := u.emptied(repo); h.MissingMount != "" {
+		return OfOwn(repo).NoteEmptied(ctx, h)
+	}
+	return nil
+}
+
+func (u Used) emptied(repo backend.Dir) Healing {
+	return EmptiedOn(diskspace.MountOf(repo.String()), u.disk(repo).Mount)
+}

@@ -1,0 +1,70 @@
+package diskspace
+
+import (
+	"fmt"
+	"path"
+	"path/filepath"
+	"strings"
+)
+
+// Mount says on which file system a directory is. The zero value means that this is unknown.
+type Mount struct {
+	Dir   string `json:"directory"`   // absolute, without symbolic links
+	Point string `json:"mount_point"` // Dir, or a directory above it
+	ID    string `json:"id"`          // of the file system; some kinds have a new one after each boot
+}
+
+// MountOf returns the file system of a local directory. A bind mount within one file system is no mount point.
+func MountOf(dir string) Mount {
+	dir, err := filepath.EvalSymlinks(absolute(dir))
+	if err != nil {
+		return Mount{}
+	}
+	return FindMount(dir, func(dir string) (string, error) {
+		disk, err := At(dir)
+		if disk.ID == "" {
+			return fmt.Sprint("device ", disk.Device), err
+		}
+		return disk.ID, err
+	})
+}
+
+// FindMount is MountOf for any host. dir is as in Mount, and idOf identifies the file system of a directory.
+func FindMount(dir string, idOf func(dir string) (string, error)) Mount {
+	id, err := idOf(dir)
+	if err != nil || !path.IsAbs(dir) {
+		return Mount{}
+	}
+	m := Mount{Dir: dir, Point: dir, ID: id}
+	for m.Point != "/" {
+		above, err := idOf(path.Dir(m.Point))
+		if err != nil {
+			return Mount{}
+		}
+		if above != id {
+			break
+		}
+		m.Point = path.Dir(m.Point)
+	}
+	return m
+}
+
+// Missing returns the mount point that the directory was below at an earlier time, if nothing is mounted there now.
+// Otherwise it returns "".
+func (m Mount) Missing(earlier Mount) string {
+	isBelow := strings.HasPrefix(m.Dir+"/", earlier.Point+"/")
+	if isBelow && len(m.Point) < len(earlier.Point) {
+		return earlier.Point
+	}
+	return ""
+}
+
+// Has reports whether the file system is known to be mounted at a mount point, or below it.
+func (m Mount) Has(point string) bool {
+	return m != Mount{} && m.Missing(Mount{Point: point}) == ""
+}
+
+// Replaces reports whether another file system is mounted where the directory was at an earlier time.
+func (m Mount) Replaces(earlier Mount) bool {
+	return earlier != Mount{} && m.Has(earlier.Point) && m.ID != earlier.ID
+}

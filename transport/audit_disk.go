@@ -1,0 +1,89 @@
+package transport
+
+import (
+	"context"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/hintfacts"
+	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/sys/diskspace"
+	"zodbrepl/internal/sys/timeout"
+)
+
+// The path of a target may show another disk, or the directory below its mount point.
+
+// mountFinder returns a function that finds the file system of a target, and asks the target at most once. A bucket
+// has no file system.
+func mountFinder(target backend.Place, where string) func(context.Context) diskspace.Mount {
+	var found *diskspace.Mount
+	return func(ctx context.Context) diskspace.Mount {
+		if found != nil {
+			return *found
+		}
+		found = new(diskspace.Mount)
+		if remote, ok := layers.Storage(target).(layers.Mounted); ok {
+			*found = remote.Mount(ctx)
+		} else if at, _, _ := parse(where); at.dir != "" {
+			limit := timeout.Limit{Where: target, After: 10 * time.Second}
+			*found, _ = timeout.Get(ctx, limit,
+				func() (diskspace.Mount, error) { return diskspace.MountOf(at.dir), nil }, nil)
+		}
+		return *found
+	}
+}
+
+// noteWentBack is for a target whose log had reached s.sent, and now ends before that, with head. It is another disk,
+// or has lost its end. A failure does not hold back the increments.
+func (s *shipment) noteWentBack(ctx context.Context, head history.Ref) {
+	of, left := s.audit.records(), s.sent
+	s.sent, s.audit.hasGoneBack = history.Ref{}, true
+	if s.route().storesObjects() { // buckets take no turns
+		s.audit.noteLostEnd(ctx, head, left)
+		return
+	}
+
+	isKnown, err := of.Exchange(ctx, left, head)
+	if !isKnown {
+		s.audit.noteLostEnd(ctx, head, left)
+	} else if err == nil {
+		s.Log.Info("a disk that was away is back", "target", s.where, "entry", head.Name)
+		remember(ctx, s.Repository, s.Log, hints.TargetPrefix+hashOf(TargetName(s.where)), s.hint)
+		err = of.Returned(ctx, head)
+	}
+	if err != nil && ctx.Err() == nil {
+		s.Log.Warn("cannot record for the audit that the target may be another disk", "target", s.where, "err", err)
+	}
+}
+
+// checkMount notes that the mount of a target with a log is missing or back. It asks only a target that has gone back,
+// or whose mount has been missing before: a directory that was moved off its disk with all its files is as sound as it
+// was.
+func (a *auditNotes) checkMount(ctx context.Context, hint *hints.Hint) {
+	if a.isEmptyNoted || !a.hasGoneBack && !hintfacts.WasUnmounted(*hint) {
+		return
+	}
+	now := a.mount(ctx)
+	h := auditstate.EmptiedOn(now, hintfacts.Mount(*hint))
+	err := a.records().NoteMounted(ctx, now)
+	if h.MissingMount != "" {
+		a.route.logger.Warn("the target is not mounted: its backups go to the disk below the mount point",
+			"target", a.route.where, "next", "mount "+h.MissingMount)
+		err = a.records().NoteEmptied(ctx, h)
+	}
+	if err != nil {
+		a.route.logger.Warn("cannot record whether a target is mounted", "target", a.route.where, "err", err)
+		return
+	}
+	hintfacts.SetMount(hint, now)
+}
+
+// noteMount records the file system of a target that has all entries, if it has a new chain or no such record.
+func (a *auditNotes) noteMount(ctx context.Context, hint *hints.Hint, hasNewChain bool) {
+	if hasNewChain || !hintfacts.HasMount(*hint) {
+		hintfacts.SetMount(hint, a.mount(ctx))
+	}
+}
