@@ -35,7 +35,7 @@ const (
 // traffic is what some commands have requested from a bucket.
 type traffic struct {
 	blobKeys, historyKeys float64 // in listings of blobs/, and in whole listings of the log and the backups
-	fullLists             float64 // whole downloads of the blob list of a full backup
+	fullLists             float64 // downloads of the blob list of a full backup
 	otherBytes            float64 // of all other listings and files, and of all headers
 
 	lists, reads, writes, locks float64 // requests
@@ -114,8 +114,6 @@ func trafficOf(c *s3test.Contents, r *s3test.Request) traffic {
 		_, isOfFull := c.Objects[strings.TrimSuffix(r.Key, ".blobs")+".fsz"]
 		switch {
 		case r.Query.Has("retention") || r.Header.Get("Range") == "bytes=0-0":
-		case isOfFull && r.Header.Get("Range") != "":
-			n.otherBytes += 128 << 10
 		case isOfFull:
 			n.fullLists = 1
 		case path.Ext(r.Key) != ".fsz" && !strings.HasPrefix(r.Key, "site/blobs/"): // these may have any size
@@ -168,6 +166,8 @@ func (s *meteredSite) day(deltas int) (d meteredDay) {
 
 	s.wait(time.Hour)
 	d.standby = d.standby.plus(24, s.measure("watch --once"+standby))
+	d.standby = d.standby.plus(1, s.measure("status"+standby)) // it takes a sample of the new chain's blobs
+	s.wait(time.Hour)
 	for _, times := range []float64{24, 2880} { // the first run of an hour lists more
 		d.backups = d.backups.plus(min(times, 1440), s.measure("backup"))
 		d.checks = d.checks.plus(times, s.measure("status"))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/timeout"
 )
@@ -41,6 +42,11 @@ func (a answering) reads() timeout.Limit { return timeout.Limit{Where: a, After:
 func (a answering) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	defer a.Moved()
 	return timeout.Get(ctx, a.reads(), func() ([]fs.DirEntry, error) { return a.Place.List(ctx, dir) }, nil)
+}
+
+func (a answering) ListAtLeast(ctx context.Context, p dirlimit.Part) ([]fs.DirEntry, error) {
+	list := func() ([]fs.DirEntry, error) { return dirlimit.ListAtLeast(ctx, a.Place, p) }
+	return timeout.Get(ctx, a.reads(), list, nil)
 }
 
 // Open also reads the first bytes of the file. Most files are small, and then no Read needs a goroutine.

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/dirlimit"
 )
 
 // A listing is the most expensive request to an object store, and most directories rarely change. So a bucket has one
@@ -63,8 +64,12 @@ type announcing struct {
 func (a *announcing) Abilities() backend.Abilities { return backend.AbilitiesOf(a.Place) }
 
 func (a *announcing) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
-	entries, err := a.Place.List(ctx, dir)
-	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return dir == "" && e.Name() == newsName }), err
+	return a.ListAtLeast(ctx, dirlimit.Part{Dir: dir})
+}
+
+func (a *announcing) ListAtLeast(ctx context.Context, p dirlimit.Part) ([]fs.DirEntry, error) {
+	entries, err := dirlimit.ListAtLeast(ctx, a.Place, p)
+	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return p.Dir == "" && e.Name() == newsName }), err
 }
 
 func (a *announcing) Create(ctx context.Context, name string, content []byte) error {

@@ -54,7 +54,7 @@ func (r *recalled) sampleLocks(ctx context.Context, full, newest history.Record,
 	if newest.Name != full.Name && !newest.Data.Empty() {
 		files = append(files, newest.Data.File)
 	}
-	for _, id := range firstBlobs(ctx, r, newest) {
+	for _, id := range recalledBlobs(ctx, r, newest) {
 		files = append(files, blob.Store.Path(id.OID, id.TID))
 	}
 	for _, file := range files {

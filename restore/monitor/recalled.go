@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/repo/layers"
 )
 
@@ -83,6 +84,14 @@ func (r *recalled) List(ctx context.Context, dir string) ([]fs.DirEntry, error) 
 	return entries, err
 }
 
+// ListAtLeast implements dirlimit.PartLister. Only a thorough reading calls it.
+func (r *recalled) ListAtLeast(ctx context.Context, p dirlimit.Part) ([]fs.DirEntry, error) {
+	if r.down != nil {
+		return nil, r.down
+	}
+	return dirlimit.ListAtLeast(ctx, r.whole, p)
+}
+
 // Open implements backend.Source.
 func (r *recalled) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	dir := path.Dir(name)
@@ -96,8 +105,6 @@ func (r *recalled) Open(ctx context.Context, name string) (io.ReadCloser, error)
 		return nil, r.down
 	case dir == journal.Dir && r.isBrief && hasNoJournal:
 		return nil, fs.ErrNotExist
-	case path.Ext(name) == ".blobs":
-		return r.openList(ctx, name)
 	case dir != history.Dir && dir != drillsDir && dir != standbyDir:
 		return r.Source.Open(ctx, name)
 	case !isRead && err == nil:
@@ -108,19 +115,6 @@ func (r *recalled) Open(ctx context.Context, name string) (io.ReadCloser, error)
 		return nil, err
 	}
 	return io.NopCloser(bytes.NewReader(b)), nil
-}
-
-// listBeginning is enough of a blob list for its first blob, also if it is encrypted.
-const listBeginning = 128 << 10
-
-// openList opens a blob list for firstBlobs. The list may have megabytes, and the master's repository has the same one.
-func (r *recalled) openList(ctx context.Context, name string) (io.ReadCloser, error) {
-	if r.own != nil {
-		if f, err := r.own.Open(ctx, name); err == nil {
-			return f, nil
-		}
-	}
-	return r.Source.Open(layers.Beginning(ctx, listBeginning), name)
 }
 
 // maxRecalled bounds the number of files in a memo.

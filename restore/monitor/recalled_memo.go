@@ -75,7 +75,11 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 		r.Source = listOnce(catalog.ShortLog(src, r.ends))
 		if now, err := clock.Now(); err == nil && r.file != "" {
 			r.memo.News, r.down = repository.ReadNews(ctx, src, now)
-			if m, ok := r.readMemo(ctx); ok && mayAbridge {
+			m, ok := r.readMemo(ctx)
+			if m.Where == r.memo.Where { // also if it is outdated
+				r.memo.Blobs, r.memo.BlobsOf = m.Blobs, m.BlobsOf
+			}
+			if ok && mayAbridge {
 				r.abridge(ctx, m, head, own)
 			}
 			buckets = append(buckets, r)
@@ -184,17 +188,24 @@ func endsOfEpochs(listed []string) []string {
 	return ends
 }
 
-// recalledBlobs is firstBlobs, from the memo in a brief reading.
+// recalledBlobs is firstBlobs. The list of a full backup may have megabytes, and a store bills what it has sent before
+// the reader stops. So the sample comes from the master's repository, or else from the memo while the chain lasts.
 func recalledBlobs(ctx context.Context, src backend.Source, newest history.Record) []blob.ID {
 	r, ok := src.(*recalled)
 	if !ok {
 		return firstBlobs(ctx, src, newest)
 	}
-	if !r.isBrief {
-		r.memo.Blobs, r.memo.BlobsOf = firstBlobs(ctx, src, newest), newest.Data.Chain
+	isKnown := r.memo.BlobsOf == newest.Data.Chain // a pack may have removed the blobs of another chain
+	if isKnown && (r.isBrief || r.own == nil && len(r.memo.Blobs) > 0) {
+		return r.memo.Blobs
 	}
-	if r.memo.BlobsOf != newest.Data.Chain { // a pack may have removed them
-		return firstBlobs(ctx, src, newest)
+	var sample []blob.ID
+	if r.own != nil {
+		sample = firstBlobs(ctx, r.own, newest)
 	}
-	return r.memo.Blobs
+	if sample == nil {
+		sample = firstBlobs(ctx, src, newest)
+	}
+	r.memo.Blobs, r.memo.BlobsOf = sample, newest.Data.Chain
+	return sample
 }

@@ -28,7 +28,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/fault", "internal/text/plain"},
 	{"internal/health/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
 		"incremental/hints incremental/history incremental/journal incremental/repository"},
-	{"internal/health/auditstate", "incremental/backend incremental/finding incremental/history " +
+	{"internal/health/auditstate", "filestorage incremental/blob internal/streams " +
+		"incremental/backend incremental/finding incremental/history " +
 		"incremental/repository internal/fault internal/repo/dirlimit internal/sys/clock internal/sys/crashpoint " +
 		"internal/sys/diskspace internal/sys/durable internal/sys/nodename"},
 	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
@@ -55,7 +56,7 @@ var allowed = []struct{ from, to string }{
 		"internal/fault"},
 	{"internal/repo/keyinput", "incremental/backend incremental/history incremental/repository internal/fault " +
 		"internal/streams"},
-	{"internal/repo/layers", "incremental/backend"},
+	{"internal/repo/layers", "incremental/backend internal/repo/dirlimit"},
 	{"internal/repo/legacy", "filestorage incremental/backend incremental/blob incremental/history internal/fault " +
 		"internal/streams internal/sys/crashpoint internal/sys/nodename"},
 	{"internal/repo/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +

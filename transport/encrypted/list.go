@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -21,10 +22,16 @@ const headersAtOnce = 16
 const fewNames = 32
 
 func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	return p.ListAtLeast(ctx, dirlimit.Part{Dir: dir})
+}
+
+// ListAtLeast implements dirlimit.PartLister.
+func (p *place) ListAtLeast(ctx context.Context, part dirlimit.Part) ([]fs.DirEntry, error) {
+	dir := part.Dir
 	if isReserved(dir) {
 		return nil, p.explainAbsence(ctx, p.absent(dir))
 	}
-	stored, err := p.inner.List(ctx, dir)
+	stored, err := dirlimit.ListAtLeast(ctx, p.inner, part)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}

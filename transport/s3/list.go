@@ -20,13 +20,19 @@ const logDir = "log"
 
 // List implements backend.Source. A directory exists as long as it has objects.
 func (b *Bucket) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	return b.ListAtLeast(ctx, dirlimit.Part{Dir: dir})
+}
+
+// ListAtLeast implements dirlimit.PartLister.
+func (b *Bucket) ListAtLeast(ctx context.Context, part dirlimit.Part) ([]fs.DirEntry, error) {
+	dir := part.Dir
 	if err := b.checkName(dir); dir != "" && err != nil {
 		return nil, err
 	}
 	var entries []fs.DirEntry
 	// Other objects at the top may be those of any program, and seaweedfs lists directories that have been emptied.
 	ours, others := false, 0
-	err := b.listPart(ctx, dirlimit.PartOf(ctx, dir), func(e *entry) bool {
+	err := b.listPart(ctx, part, func(e *entry) bool {
 		ours = ours || !e.dir && (dir != "" || e.name == markerName)
 		if dir != "" || e.name != markerName && e.name != probeName && e.name != lockProbeName {
 			entries = append(entries, e)

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +14,6 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/crashpoint"
 )
 
@@ -25,7 +23,7 @@ const toEnd = math.MaxInt64
 // Open implements backend.Source. The reader continues after a broken connection.
 func (b *Bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	crashpoint.Reading(ctx, b.String(), name)
-	d, err := b.download(ctx, name, 0, cmp.Or(layers.BeginningOf(ctx), toEnd))
+	d, err := b.download(ctx, name, 0, toEnd)
 	if err = b.mustHave(ctx, name, d, err); err != nil {
 		return nil, err
 	}

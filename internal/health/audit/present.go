@@ -180,8 +180,8 @@ func (r *run) turn(ctx context.Context) (err error) {
 	return r.Repository.Remove(ctx, file)
 }
 
-// period returns the time from the beginning of the current round to the next one. A round that has begun on time shows
-// that the backups run often. The first one is always on time.
+// period returns the time from the beginning of the current round to the next one. A round that has begun on time
+// shows that the backups run often. The first one is always on time.
 func (r *run) period(began time.Time) time.Duration {
 	isOnTime := !r.record.Since.IsZero() && began.Sub(r.record.Due) <= Retry
 	if isOnTime && r.damage() == nil && backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) {

@@ -99,8 +99,8 @@ func (u Union) Close() {
 	}
 }
 
-// Blobs yields the blobs of the selected lists, by oid and tid. A blob may be repeated, and has other content each time
-// if the lists disagree.
+// Blobs yields the blobs of the selected lists, by oid and tid. A blob may be repeated, and has other content each
+// time if the lists disagree.
 func (u Union) Blobs(selects func(List) bool) iter.Seq2[blob.Blob, error] {
 	return func(yield func(blob.Blob, error) bool) {
 		for s, err := range u.selected(selects) {

@@ -2,6 +2,7 @@ package dirlimit
 
 import (
 	"context"
+	"errors"
 	"io/fs"
 	"slices"
 	"strings"
@@ -12,21 +13,28 @@ type Part struct {
 	Dir, Prefix, After string
 }
 
-type partKey struct{}
+// PartLister is a bucket, which sends only the names that it is asked for, or a layer above one. Embedding an
+// interface hides the method, so each layer declares it. A layer without it is only slower.
+type PartLister interface {
+	// ListAtLeast is List for a part of a directory. The result may have other names too.
+	ListAtLeast(ctx context.Context, p Part) ([]fs.DirEntry, error)
+}
 
-// ListPart lists a part of a directory, which may be missing. A bucket then sends only those names. The part travels
-// in the context, so the layers above the storage need not know of it, and storage that ignores it is only slower.
+// ListAtLeast lists a part of a directory if src is a PartLister, and else all of it.
+func ListAtLeast(ctx context.Context, src Lister, p Part) ([]fs.DirEntry, error) {
+	if parts, ok := src.(PartLister); ok {
+		return parts.ListAtLeast(ctx, p)
+	}
+	return src.List(ctx, p.Dir)
+}
+
+// ListPart lists exactly a part of a directory, which may be missing.
 func ListPart(ctx context.Context, src Lister, p Part) ([]fs.DirEntry, error) {
-	entries, err := ListIfAny(context.WithValue(ctx, partKey{}, p), src, p.Dir)
+	entries, err := ListAtLeast(ctx, src, p)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
 	return slices.DeleteFunc(slices.Clone(entries), func(e fs.DirEntry) bool {
 		return !strings.HasPrefix(e.Name(), p.Prefix) || e.Name() <= p.After
 	}), err
-}
-
-// PartOf returns the part of a directory that the caller of List wants. Without ListPart that is all of it.
-func PartOf(ctx context.Context, dir string) Part {
-	if p, ok := ctx.Value(partKey{}).(Part); ok && p.Dir == dir {
-		return p
-	}
-	return Part{Dir: dir}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/sys/diskspace"
 )
 
@@ -21,6 +22,11 @@ type layered struct {
 
 // Abilities returns those of the place: see backend.AbilitiesOf.
 func (l layered) Abilities() backend.Abilities { return backend.AbilitiesOf(l.Place) }
+
+// ListAtLeast implements dirlimit.PartLister.
+func (l layered) ListAtLeast(ctx context.Context, p dirlimit.Part) ([]fs.DirEntry, error) {
+	return dirlimit.ListAtLeast(ctx, l.Place, p)
+}
 
 // Storage returns the layer that has the files as they are stored.
 func Storage(place backend.Place) backend.Place {
@@ -54,20 +60,6 @@ func LocksOf(src backend.Source) Locks {
 		return locks
 	}
 	return nil
-}
-
-type beginningKey struct{}
-
-// Beginning returns a context in which a bucket sends only the first bytes of a file that is opened. A store bills
-// what it has sent, also if the reader stops early.
-func Beginning(ctx context.Context, bytes int64) context.Context {
-	return context.WithValue(ctx, beginningKey{}, bytes)
-}
-
-// BeginningOf returns the limit of Beginning, or 0.
-func BeginningOf(ctx context.Context) int64 {
-	bytes, _ := ctx.Value(beginningKey{}).(int64)
-	return bytes
 }
 
 // ErrFrozen is a kind of the error for a file in a storage class that needs a restore. It is also the Sys of such a

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/repo/dirlimit"
 )
 
 // Sealer encrypts the transactions in a segment.
@@ -103,6 +104,14 @@ func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 		}
 	}
 	return slices.DeleteFunc(files, func(f fs.DirEntry) bool { return aside[f.Name()] }), err
+}
+
+// ListAtLeast implements dirlimit.PartLister.
+func (p *place) ListAtLeast(ctx context.Context, part dirlimit.Part) ([]fs.DirEntry, error) {
+	if part.Dir == journal.Dir {
+		return p.List(ctx, part.Dir)
+	}
+	return dirlimit.ListAtLeast(ctx, p.Place, part)
 }
 
 // files lists the directory of a journal, which may be missing.
