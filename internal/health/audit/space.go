@@ -225,10 +225,10 @@ func (r *run) restateFindings(ctx context.Context) error {
 	return nil
 }
 
-// notePutOff keeps in the record since when the rounds have left files for lack of space.
+// notePutOff keeps in the record since when the rounds have left files unrestored, for lack of space or of a source.
 func (r *run) notePutOff() {
 	switch rec := &r.record; {
-	case r.space.shortage != nil:
+	case r.space.shortage != nil, r.Damage != nil:
 		rec.PutOff = cmp.Or(rec.PutOff, r.now)
 	case r.IsComplete && !rec.Round.HasFault:
 		rec.PutOff = time.Time{}

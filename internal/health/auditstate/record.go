@@ -51,7 +51,7 @@ type Record struct {
 	Reported string `json:"reported,omitempty"`
 	// IsPostponed: the mount of the copy is missing, and a round is due as soon as that warning has ended.
 	IsPostponed bool `json:"is_postponed,omitempty"`
-	// PutOff is since when rounds have left files for lack of space; zero: the last one has left none.
+	// PutOff is since when rounds have left files unrestored; zero: the last one has left none.
 	PutOff time.Time `json:"put_off_since,omitzero"`
 	// NeedsKey: that round had recovery.key. Only 1.0 sets it, since its findings do not say that themselves.
 	NeedsKey bool `json:"needs_key,omitempty"`
