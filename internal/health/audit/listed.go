@@ -104,7 +104,7 @@ func (l *listed) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 
 // Open implements backend.Source.
 func (l *listed) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	if l.own != "" && !l.doubts[name] && (isEntry(name) || path.Ext(name) == ".blobs") {
+	if l.own != "" && !l.doubts[name] && (isEntry(name) && !l.endsEpoch(name) || path.Ext(name) == ".blobs") {
 		if here, err := os.Lstat(l.own.Path(name)); err == nil && here.Size() == l.size(name) {
 			if f, err := l.own.Open(ctx, name); err == nil {
 				return f, nil
@@ -112,6 +112,13 @@ func (l *listed) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 		}
 	}
 	return l.Source.Open(ctx, name)
+}
+
+// endsEpoch reports whether an entry is the last one before a promotion. Each log makes that entry itself.
+func (l *listed) endsEpoch(file string) bool {
+	name, err := history.ParseName(path.Base(file))
+	promoted := history.Name{Epoch: name.Epoch + 1}
+	return err == nil && l.size(promoted.Path()) != absent && l.size(name.Next().Path()) == absent
 }
 
 // isUnlikeOwn reports whether the listing shows a file that cannot be read, or has another size in the repository.

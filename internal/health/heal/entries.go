@@ -203,7 +203,7 @@ func (r *Run) listedEntries(ctx context.Context, listing history.Listing) (err e
 		case isVouched:
 			next, err = r.vouchedEntry(ctx, *next.Previous)
 		default:
-			next, err = r.lastEntry(ctx, name)
+			next, err = r.lastEntry(ctx, listing, name)
 		}
 		if err != nil {
 			return err
@@ -310,7 +310,7 @@ func (r *Run) hasData(ctx context.Context, entry history.Record) bool {
 // lastEntry repairs an entry of which no later one has the hash. The other copy may have another history there, and
 // the damaged entry may be a promotion. So its entry counts only if this host has recorded that hash, or if the data
 // that it names is here. It returns the entry, or the zero Record.
-func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record, error) {
+func (r *Run) lastEntry(ctx context.Context, listing history.Listing, name history.Name) (history.Record, error) {
 	var own history.Record
 	damage := r.confirmed(func() (err error) { own, err = readEntry(ctx, r.view, name); return err })
 	if errors.Is(damage, fs.ErrNotExist) { // pruned meanwhile
@@ -323,6 +323,14 @@ func (r *Run) lastEntry(ctx context.Context, name history.Name) (history.Record,
 	for _, err := range []error{damage, err} {
 		if err != nil && !IsLost(err) {
 			return history.Record{}, err
+		}
+	}
+	if damage != nil {
+		own = history.Record{}
+	}
+	if isIncrement := err == nil && other.Kind.Increment() && damage != nil && r.hasRemains(ctx, other); !isIncrement {
+		if closing, err := r.closingEntry(ctx, listing, name, own); closing.Entry != nil || err != nil {
+			return closing, err
 		}
 	}
 	switch {

@@ -1,0 +1,97 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/restore/restoretest"
+)
+
+func TestTheAuditRestoresTheEntryThatClosesAnEpoch(t *testing.T) {
+	for name, beforeFailover := range map[string]func(s *offsite){
+		"both targets are current": func(*offsite) {},
+		"the backup was live": func(s *offsite) {
+			s.upload(3, "third")
+			for _, to := range []backend.Dir{"repo", "first", "second"} {
+				restoretest.WriteJournal(s.t, "repo", s.data, s.blobs, to)
+			}
+		},
+		"the second target lags": func(s *offsite) {
+			s.upload(3, "third")
+			s.run(0, "backup A -r repo --ship first")
+		},
+		"the second target is ahead": func(s *offsite) {
+			s.upload(3, "third")
+			s.run(0, "backup A -r repo --ship second")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			require.NoError(t, os.Mkdir("first", 0o750))
+			require.NoError(t, os.Mkdir("second", 0o750))
+			for range 2 {
+				s.upload(2, "second")
+				s.run(0, "backup A -r repo --ship first --ship second")
+			}
+			beforeFailover(s)
+			s.run(0, "watch --once B --from first --node-name b")
+			s.run(0, "promote B --from first --node-name b")
+			require.NoError(t, os.Rename("repo", "a/repo"))
+			require.NoError(t, os.Mkdir("repo", 0o750))
+			s.data, s.blobs = "b/Data.fs", "b/blobs"
+			s.configure(fmt.Sprintf("node-name: b\ntargets: ['%s', '%s']", site.Absolute("first"),
+				site.Absolute("second")))
+			s.run(0, "backup")
+
+			days := time.Duration(0)
+			heals := func(dir backend.Dir, harm func([]byte) []byte) {
+				entries, _ := filepath.Glob(dir.Path("log/00001-??????????"))
+				closing := entries[len(entries)-1]
+				require.Contains(t, string(s.read(closing)), `"closed"`, dir)
+				harmed := harm(s.read(closing))
+				require.NoError(t, os.Remove(closing))
+				require.NoError(t, os.WriteFile(closing, harmed, 0o640))
+
+				days += 24 * time.Hour
+				s.later(days)
+				s.upload(4, "fourth")
+				run([]string{"zodbrepl", "backup"}, t.Output(), t.Output()) // a shipment may meet the damage first
+				require.Empty(t, finding.Open(t.Context(), "", dir).All(), dir)
+				require.NotEqual(t, harmed, s.read(closing), dir)
+				s.run(0, "backup")
+				s.run(0, "verify -r "+string(dir))
+			}
+			for _, dir := range []backend.Dir{"second", "first"} {
+				heals(dir, half)
+			}
+			if name == "the second target lags" {
+				heals("second", withOtherHash)
+				s.run(0, "backup --full")
+				s.run(0, "prune -r second --keep-last 1")
+				heals("second", half)
+			}
+			s.requireRecovered("-r second")
+		})
+	}
+}
+
+// withOtherHash changes a digit in the hash of the previous entry.
+func withOtherHash(entry []byte) []byte {
+	const key = `"sha256": "`
+	digit := &entry[strings.Index(string(entry), key)+len(key)]
+	if *digit == '0' {
+		*digit = '1'
+	} else {
+		*digit = '0'
+	}
+	return entry
+}

@@ -1,0 +1,80 @@
+package heal
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+)
+
+// closingEntry writes the entry that closes an epoch anew, if it is damaged. It returns the new entry, or the zero
+// Record. own is the entry as it is, the zero Record if it cannot be read.
+//
+// Each log makes that entry itself, so no other copy need have its bytes, and no later entry has its hash. It only says
+// that the epoch ends here, which the promotion after it in the same log shows too.
+func (r *Run) closingEntry(ctx context.Context, listing history.Listing, name history.Name,
+	own history.Record) (none history.Record, _ error) {
+	i, _ := slices.BinarySearchFunc(listing.Entries, name, history.Name.Compare)
+	if name.Number == 0 || i+1 >= len(listing.Entries) || own.Entry != nil && !own.Kind.Closes() {
+		return none, nil
+	}
+	promoted, ok := r.readConfirmed(ctx, r.view, listing.Entries[i+1])
+	if !ok || promoted.Kind != history.Promoted || promoted.Previous.Compare(name) >= 0 {
+		return none, nil
+	}
+
+	head, isVouched := r.headBefore(ctx, name, promoted)
+	isIntact := own.Entry != nil && own.Lineage == promoted.Lineage && (*own.Previous == head || !isVouched)
+	if isIntact || head == (history.Ref{}) {
+		return none, nil
+	}
+
+	closing, ok := r.readConfirmed(ctx, r.From, name)
+	isTaken := ok && closing.Kind == history.Taken && *closing.Previous == head // that kind is copied between logs
+	if !isTaken {
+		var err error
+		closing = history.Record{Entry: history.ClosedFor(promoted.Entry, head)}
+		if closing.Bytes, err = closing.Encode(); err != nil {
+			return none, err
+		}
+		closing.SHA256 = history.HashOf(closing.Bytes)
+	}
+	if err := r.write(ctx, name.Path(), closing.Bytes); err != nil {
+		return none, err
+	}
+	return closing, nil
+}
+
+// headBefore returns the entry before a closing one, or the zero Ref if no copy knows it.
+// isVouched: the promotion or the other copy has the same hash for it.
+func (r *Run) headBefore(ctx context.Context, closing history.Name, promoted history.Record) (head history.Ref,
+	isVouched bool) {
+	name := history.Name{Epoch: closing.Epoch, Number: closing.Number - 1}
+	own, hasOwn := r.readConfirmed(ctx, r.view, name)
+	other, hasOther := r.readConfirmed(ctx, r.From, name)
+	switch {
+	case promoted.Previous.Name == name && hasOwn && (own.Ref() == *promoted.Previous || own.IsMigrated()):
+		return own.Ref(), true
+	case promoted.Previous.Name == name: // it was pruned, or is restored next
+		return *promoted.Previous, true
+	case hasOwn:
+		return own.Ref(), hasOther && other.Ref() == own.Ref()
+	case hasOther && !other.Kind.Closes() && r.lacks(ctx, name):
+		return other.Ref(), false
+	}
+	return head, false
+}
+
+func (r *Run) lacks(ctx context.Context, name history.Name) bool {
+	_, err := readEntry(ctx, r.view, name)
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// readConfirmed reports whether an entry can be read. A failure that shows no damage keeps the run from writing.
+func (r *Run) readConfirmed(ctx context.Context, src backend.Source, name history.Name) (e history.Record, ok bool) {
+	err := r.confirmed(func() (err error) { e, err = readEntry(ctx, src, name); return err })
+	return e, err == nil
+}
