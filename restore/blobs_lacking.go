@@ -56,8 +56,9 @@ func (r *recovery) lacks(id blob.ID, err error) {
 	} else if r.lackErr == nil || id.TID < r.lackTID {
 		r.lackTID, r.lackErr = id.TID, err
 	}
-	if r.res.LackingBlobs <= namedBlobs {
-		r.Log.Log(context.Background(), level, "a blob is missing", "err", err)
+	ctx := context.Background()
+	if r.res.LackingBlobs <= namedBlobs && !errors.Is(r.lease.Explain(ctx, err), repository.ErrPruned) {
+		r.Log.Log(ctx, level, "a blob is missing", "err", err)
 	}
 }
 

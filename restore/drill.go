@@ -74,10 +74,13 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 	if last, _, _ := repository.ReadDrills(ctx, o.Place); last != nil { // without it, more is reported
 		d.dangling = last.Dangling
 	}
+	prunes := catalog.WatchPrunes(ctx, o.Place)
 	err = d.recoverBoth(ctx, &res)
-	for errors.Is(err, repository.ErrPruned) || d.first != nil && d.first.Repo.PrunedUnder(ctx, err) {
+	for errors.Is(err, repository.ErrPruned) || d.first != nil && d.first.Repo.PrunedUnder(ctx, err) ||
+		err != nil && prunes.HasHappened(ctx) {
 		o.Log.Info("the repository was pruned meanwhile: starting again", "repository", o.Place)
 		d.first, res.Moments = nil, res.Moments[:0]
+		prunes = catalog.WatchPrunes(ctx, o.Place)
 		err = d.recoverBoth(ctx, &res)
 	}
 	isFault := fault.IsUnusable(err) || errors.Is(err, fault.Diverged)

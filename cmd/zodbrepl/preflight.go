@@ -15,8 +15,10 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
@@ -58,6 +60,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 	p.Name = transport.TargetName
 	var mu sync.Mutex
 	var places []backend.Place
+	var overlaps []catalog.Overlap // of the directories
 	p.Open = func(where string) (backend.Place, string, error) {
 		to := to
 		to.MayBegin = isMaster && slices.Contains(p.Targets, where)
@@ -66,6 +69,12 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 		if err == nil {
 			mu.Lock()
 			places = append(places, place)
+			mu.Unlock()
+		}
+		if err == nil && a.Local() != "" {
+			jobs := catalog.WatchLog(ctx, place)
+			mu.Lock()
+			overlaps = append(overlaps, jobs)
 			mu.Unlock()
 		}
 		if err == nil && to.MayBegin {
@@ -81,7 +90,17 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 		return shares, err
 	}
 	p.Known = append(configFindings(ctx, &o.Common), tryNotifications(ctx, &o.Common)...)
-	result.Verdict = monitor.Preflight(ctx, p)
+	for range 1 + catalog.MaxRestarts { // a job may change a log between two reads of it
+		takeOver.Store(false)
+		result.Verdict = monitor.Preflight(ctx, p)
+		mu.Lock()
+		watched := overlaps
+		overlaps = nil
+		mu.Unlock()
+		if result.Level == monitor.OK || !hasOverlap(ctx, watched) {
+			break
+		}
+	}
 	result.TakeOver = takeOver.Load() && result.Level >= monitor.Critical
 	result.MapCommands(o.Advisor().Complete)
 	mu.Lock()
@@ -90,6 +109,13 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 		place.Close()
 	}
 	return result, nil
+}
+
+func hasOverlap(ctx context.Context, overlaps []catalog.Overlap) bool {
+	has, _ := timeout.Get(ctx, app.Briefly("the logs"), func() (bool, error) {
+		return slices.ContainsFunc(overlaps, func(o catalog.Overlap) bool { return o.HasHappened(ctx) }), nil
+	}, nil)
+	return has
 }
 
 // configFindings returns what config check warns of for the database of the command.

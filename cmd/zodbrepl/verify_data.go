@@ -8,7 +8,9 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
@@ -19,7 +21,10 @@ import (
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
@@ -30,6 +35,9 @@ import (
 func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, alone bool,
 	out *ui.Console) (scrub.Result, error) {
 	isAsked := o.Data != ""
+	if !isAsked && o.reportsLostData(ctx, source, out.Logger()) {
+		return scrub.Result{}, nil
+	}
 	if !isAsked && !o.quick && backend.RequireUnsealed(source) == nil {
 		o.Data = configuredData(&o.Common)
 	}
@@ -61,6 +69,45 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 	return scrub.Result{}, nil
 }
 
+// reportsLostData warns if the configured Data.fs is gone, although this host has had it.
+func (o *verifyOptions) reportsLostData(ctx context.Context, source backend.Source, log *slog.Logger) bool {
+	data := configuredData(&o.Common)
+	if data == "" {
+		return false
+	}
+	data = site.Absolute(data)
+	missing := timeout.Do(ctx, app.Briefly(data), func() error {
+		_, err := os.Stat(data)
+		return err
+	})
+	if !errors.Is(missing, fs.ErrNotExist) || !hasHadData(ctx, source, data) {
+		return false
+	}
+
+	err := fault.New(nil, "%s does not exist", data).
+		Remedy("if its file system is not mounted, mount it\notherwise, for the next step: %s", fault.Run("check"))
+	o.uncompared = copyCheck{data, "data", checkUnexamined, fault.Line(err)}
+	log.Warn("Data.fs was not verified", "data", data, "err", err, "next", fault.Next(err))
+	return true
+}
+
+// hasHadData reports whether this host is known to be the master or a standby with that Data.fs. A host that only
+// keeps a repository, or a standby before its first backup, may have the same configuration.
+func hasHadData(ctx context.Context, repo backend.Source, data string) bool {
+	if st, _, _ := node.ReadState(data); st.Applied.Position > 0 {
+		return true
+	}
+	host, _ := nodename.Get()
+	statuses, _, _ := repository.ReadStandbyStatuses(ctx, repo) // verify reports a repository that cannot be read
+	if slices.ContainsFunc(statuses, func(s repository.StandbyStatus) bool {
+		return s.Host == host && s.Data == data && s.Position > 0
+	}) {
+		return true
+	}
+	epochs := repository.ReadLog(repo).Sight(ctx, history.Line{}, history.Hint{}).Epochs
+	return len(epochs) > 0 && epochs[len(epochs)-1].Host == host && epochs[len(epochs)-1].Path == data
+}
+
 func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alone bool,
 	out *ui.Console) (scrub.Result, error) {
 	o.Data = site.Absolute(o.Data)
@@ -76,13 +123,28 @@ func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alon
 	if !alone { // the repository gets the other half
 		compare.MaxTime -= o.maxTime / 2
 	}
-	res, err := scrub.File(ctx, compare)
+	res, err := compareSettled(ctx, source, compare)
 	if res.Report == nil {
 		return res, err
 	}
 	defer res.Close()
 	res.Settle(ctx, out.Logger(), record, o.Data)
 	return res, cmp.Or(res.Err(), res.Behind, res.Gap, err)
+}
+
+// compareSettled is scrub.File. It begins again if a backup or a prune may have kept it from a result.
+func compareSettled(ctx context.Context, source backend.Source, o scrub.FileOptions) (scrub.Result, error) {
+	for restarts := 0; ; restarts++ {
+		jobs := catalog.WatchLog(ctx, source)
+		res, err := scrub.File(ctx, o)
+		hasResult := res.Report != nil && (res.IsDamaged() || cmp.Or(res.Behind, res.Gap, err) == nil)
+		if hasResult || restarts == catalog.MaxRestarts || !jobs.HasHappened(ctx) {
+			return res, err
+		}
+		if res.Report != nil {
+			res.Close()
+		}
+	}
 }
 
 // damagedPlaces returns the paths of what is damaged. A run that is to be short recovers no chain for that.

@@ -241,10 +241,10 @@ func (s *siteCheck) ownLines(own ownCheck) (lines []copyCheck) {
 		}
 		return copyCheck{where, kind, checkGood, ""}
 	}
-	if data := s.o.DB.Configured.Data; data != "" && s.o.quick {
-		lines = append(lines, copyCheck{data, "data", checkSkipped, "--quick does not read it"})
-	} else if own.Data == nil && s.o.uncompared.Copy != "" {
+	if data := s.o.DB.Configured.Data; own.Data == nil && s.o.uncompared.Copy != "" {
 		lines = append(lines, s.o.uncompared)
+	} else if data != "" && s.o.quick {
+		lines = append(lines, copyCheck{data, "data", checkSkipped, "--quick does not read it"})
 	} else if data != "" {
 		lines = append(lines, line(data, "data", own.Data != nil, own.isDataPartial).orFault(own.data))
 	}

@@ -176,7 +176,9 @@ func (c *blobCheck) compare(ctx context.Context) error {
 			"backed up: %s", fault.Count(lacked, "blob"), nameSome(missing, lacked)))
 	}
 	// A lost entry hides its list, and a lost increment the lists of the rest of its chain.
-	if unlisted > 0 && !c.lacksLists && !c.lacksEntries && !errors.Is(c.first, fault.Gap) {
+	isHidden := c.lacksLists || c.lacksEntries || errors.Is(c.first, fault.Gap)
+	isPruning := slices.ContainsFunc(c.past.Listing.Entries, c.past.Listing.Removed) // the entries go last
+	if unlisted > 0 && !isHidden && !isPruning {
 		c.res.Warnings = append(c.res.Warnings, fmt.Sprintf("no blob list refers to %s in blobs/ (quarantined, or "+
 			"left by an unpublished backup or a removed increment); zodbrepl prune --orphans removes them: %s",
 			fault.Count(unlisted, "file"), nameSome(strange, unlisted)))

@@ -120,11 +120,22 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	if err := refuseSealed(src, o); err != nil {
 		return Result{}, err
 	}
+	for restarts := 0; ; restarts++ {
+		a := attempt{overlap: catalog.WatchPrunes(ctx, src), live: o.Live, mayRestart: restarts < catalog.MaxRestarts}
+		res, err := a.run(ctx, src, o)
+		if !a.isVoid(ctx, res, err) {
+			return res, err
+		}
+	}
+}
+
+// run verifies the repository once. It records nothing if the attempt is void.
+func (a *attempt) run(ctx context.Context, src backend.Source, o Options) (res Result, err error) {
 	if o.Live != nil {
 		*o.Live = LiveBlobs{}
 	}
 	started := time.Now()
-	res := Result{Repository: src.String(), Quick: o.Quick,
+	res = Result{Repository: src.String(), Quick: o.Quick,
 		Chains: []ChainResult{}, Problems: []string{}, Warnings: []string{},
 		Unpublished: []string{}, Stale: []history.Name{}}
 	repo, err := repository.OpenAbridged(ctx, src, catalog.Recent)
@@ -133,6 +144,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	} else if err != nil {
 		return res, err
 	}
+	a.repo = repo
 	stored, err := catalog.Of(ctx, repo)
 	if err != nil {
 		return res, err
@@ -141,6 +153,9 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	v, completed := newVerifier(repo, past, chains, o, &res), false
 	record := v.openFindings(ctx)
 	defer func() { // damage stays known if the verification cannot be completed
+		if a.isVoid(ctx, res, cmp.Or(v.first, err)) {
+			return
+		}
 		v.found.incomplete = v.found.incomplete || !completed
 		v.found.compared = v.found.compared && (completed || v.found.blobSizes != nil)
 		v.recordFindings(ctx, record, completed)
@@ -179,8 +194,8 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	if err := v.blobs(ctx); err != nil {
 		return res, err
 	}
-	if repo.PrunedUnder(ctx, v.first) { // no lease: a long verification each night would block every prune
-		return Repository(ctx, src, o)
+	if a.isVoid(ctx, res, v.first) { // before the round is remembered
+		return res, nil
 	}
 	if found := v.families; len(found) > 1 {
 		res.Warnings = append(res.Warnings,
@@ -195,7 +210,7 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	unremembered := v.endTurn(ctx, time.Since(started))
 	v.logged(past)
 	slices.Sort(res.Unpublished)
-	res.Unpublished = slices.Compact(res.Unpublished)
+	res.Unpublished = stillUnpublished(ctx, src, slices.Compact(res.Unpublished))
 	v.warnOfUnlisted(ctx)
 	if errors.Is(v.first, fault.Gap) { // a delta whose full backup has lost its entry has no step of its own
 		v.firstStep = cmp.Or(v.firstStep, fault.FromCopy(src.String()))

@@ -54,6 +54,16 @@ func (r *run) checkJournals(ctx context.Context, s *survey) (err error) {
 	return err
 }
 
+// wasPrunedSince reports whether a prune has begun since a survey has listed the log. What that survey misses then
+// proves nothing, and must not be put back.
+func (r *run) wasPrunedSince(ctx context.Context, s *survey) bool {
+	if s.Catalog == nil {
+		return false
+	}
+	now, err := repository.ReadLog(r.Place).Listing(ctx)
+	return err == nil && !slices.Equal(now.Pruned, s.Past.Listing.Pruned)
+}
+
 // withEntry makes the check of a suspect increment decode it: a command may have found a fault that no hash shows.
 func (r *run) withEntry(ctx context.Context, s *survey, f heal.File) heal.File {
 	if _, isData := repository.ParseFileName(f.Name); !isData || !r.suspects[f.Name] || f.IsDecoded() {

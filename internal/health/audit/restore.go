@@ -191,7 +191,7 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 		if isTroubled || s.doubts[repository.DatName(stamp)] { // else its lines may have been on their way
 			h.Restored = r.restored
 		}
-		if isTroubled || state != heal.DatFine {
+		if (isTroubled || state != heal.DatFine) && !r.wasPrunedSince(ctx, s) {
 			whole, problems, err := s.Repo.Logged(ctx, chain)
 			if err == nil && len(problems) == 0 && heal.IsContiguous(whole) {
 				err = h.Dats(ctx, s.Repo, whole)

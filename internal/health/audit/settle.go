@@ -59,6 +59,9 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 			return nil, err
 		}
 		r.doubtProblems(s)
+		if len(r.doubts)+len(s.vanished)+len(s.postponed) > 0 && r.wasPrunedSince(ctx, s) {
+			continue
+		}
 		if doubts > 0 {
 			for b, err := range s.blobs() {
 				if err != nil {

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"maps"
 	"slices"
 
@@ -27,11 +28,23 @@ func (c *Catalog) addUnlisted(ctx context.Context) error {
 	}
 	chains, left, more, err := c.Repo.AddUnlisted(ctx, c.Chains)
 	for _, file := range left {
+		if c.isGone(ctx, file) {
+			continue
+		}
 		c.leaveOut(file, "no log entry or .dat file lists this increment; its backup was interrupted or is still "+
 			"running")
 	}
 	c.Chains, c.Others = chains, append(c.Others, more...)
 	return err
+}
+
+// isGone reports whether a file was removed since it was listed, as by a prune.
+func (c *Catalog) isGone(ctx context.Context, file string) bool {
+	stored, err := c.Repo.Source().Open(ctx, file)
+	if err == nil {
+		stored.Close()
+	}
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 const afterPromotion = "no log entry lists this increment, and another host was promoted since"
