@@ -120,8 +120,12 @@ func (e examination) failed(ctx context.Context, log *slog.Logger, err error) {
 		return
 	}
 	record := finding.Open(ctx, e.data, e.repo)
-	// Damage that is recorded already is the result.
-	if _, isKnown := record.Get(finding.DamagedRepository); !isKnown || !fault.IsDamage(err) {
+	_, isKnown := record.Get(finding.DamagedRepository)
+	switch {
+	case isKnown && fault.IsDamage(err): // that is the result
+	case e.kind == finding.UnfinishedVerify && fault.IsDamage(err): // the audit that finds the log sound ends this
+		record.Settle(ctx, log, e.kind, finding.Recent, e.subject, err)
+	default:
 		record.Settle(ctx, log, e.kind, e.depth, e.subject, err)
 	}
 }

@@ -38,7 +38,7 @@ In a repository it decompresses every increment and checks hashes, positions,
 transactions and structure, and that no increment is missing. Then it reads
 every blob that the repository lists. With -r it verifies only that copy, and
 changes no backup. It records damage as a finding there: check is CRITICAL
-until a later verify that reads as much finds none.
+until an audit or a verify finds those files restored or pruned.
 
 With -f, verify instead compares a live Data.fs, of a master or a standby,
 with the hashes in the log, and lists the damaged ranges, transactions and

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
+)
+
+// fails runs a command that meets damage.
+func (s *offsite) fails(line string) {
+	s.t.Helper()
+	require.NotZero(s.t, run(strings.Fields("zodbrepl "+s.expand(line)), io.Discard, io.Discard), line)
+}
+
+func TestTheFindingOfAnyCommandEndsWithTheNextAudit(t *testing.T) {
+	for _, c := range []struct {
+		command, pattern string
+		harm             func([]byte) []byte
+	}{
+		{"prune -r repo --keep-last 1", `deltafsz$`, flipLast},
+		{"prune -r repo --keep-last 1", `/blobs/../`, half},
+		{"recover -r repo -o out/Data.fs --blobs out/blobs", `deltafsz$`, flipLast},
+		{"recover -r repo -o out/Data.fs --blobs out/blobs", `/blobs/../`, flipLast},
+		{"watch --once B --from repo --node-name b", `deltafsz$`, flipLast},
+		{"ship -r repo --to b/repo", `\.blobs$`, flipLast},
+		{"verify -r repo --node-name b", `/blobs/../`, flipLast},
+		{"verify -r repo", `/log/.*0$`, half},
+	} {
+		for _, targets := range []string{"targets: ['WRITE']", ""} {
+			if targets != "" && strings.HasPrefix(c.command, "ship") { // it heals the file at once
+				continue
+			}
+			t.Run(c.command+" "+c.pattern+" "+targets, func(t *testing.T) {
+				s := newOffsite(t, "directory")
+				s.configure(targets)
+				s.run(0, "backup")
+				s.run(0, "backup --full")
+				s.upload(2, "second")
+				s.run(0, "backup")
+				s.dir = "repo"
+				names := s.stored(c.pattern)
+				name := names[len(names)-1]
+				good := s.read(name)
+				s.damage(name, c.harm)
+				s.fails(c.command)
+				require.NotEmpty(t, finding.Open(t.Context(), "", backend.Dir("repo")).All())
+
+				if targets == "" {
+					require.NoError(t, os.WriteFile(name, good, 0o640))
+				}
+				s.later(24 * time.Hour)
+				s.run(0, "backup")
+				require.Equal(t, good, s.read(name))
+				require.Empty(t, finding.Open(t.Context(), "", backend.Dir("repo")).All())
+			})
+		}
+	}
+}
+
+func TestWriterKeyEndsAFindingAboutWrongBytesOnlyWhenTheFileIsPruned(t *testing.T) {
+	s := newOffsite(t, "encrypted directory")
+	s.configure("targets: ['WRITE']")
+	s.run(0, "backup")
+	s.upload(2, "second")
+	s.run(0, "backup")
+	days := time.Duration(0)
+	isReportedTomorrow := func() bool {
+		days += 24 * time.Hour
+		s.later(days)
+		s.run(0, "backup")
+		return len(s.stored("/findings/damaged-repository")) > 0
+	}
+
+	s.damage(`deltafsz$`, half)
+	s.fails("verify -r READ")
+	require.False(t, isReportedTomorrow(), "the audit has replaced the file")
+
+	s.damage(`deltafsz$`, flipLast)
+	s.fails("verify -r READ")
+	require.True(t, isReportedTomorrow())
+	s.run(4, "verify")
+
+	s.run(0, "backup --full")
+	s.run(0, "prune -r READ --keep-last 1")
+	require.False(t, isReportedTomorrow())
+}
