@@ -13,8 +13,8 @@ import (
 // closingEntry writes the entry that closes an epoch anew, if it is damaged. It returns the new entry, or the zero
 // Record. own is the entry as it is, the zero Record if it cannot be read.
 //
-// Each log makes that entry itself, so no other copy need have its bytes, and no later entry has its hash. It only says
-// that the epoch ends here, which the promotion after it in the same log shows too.
+// Each log makes that entry itself, so no other copy need have its bytes, and no later entry has its hash. It only
+// says that the epoch ends here, which the promotion after it in the same log shows too.
 func (r *Run) closingEntry(ctx context.Context, listing history.Listing, name history.Name,
 	own history.Record) (none history.Record, _ error) {
 	i, _ := slices.BinarySearchFunc(listing.Entries, name, history.Name.Compare)
