@@ -10,9 +10,15 @@ import (
 	"zodbrepl/internal/sys/diskspace"
 )
 
-// Forget removes the evidence of a copy that is empty again. It still misses its chains.
+// Forget removes the evidence of a copy that is empty again. It still misses its chains. The time of the last turn of
+// verify stays, or the next one would be overdue at once.
 func (o Of) Forget(ctx context.Context) error {
-	return o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(endsExt))
+	tried := o.Read(ctx, Intact).Tried
+	err := o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(endsExt))
+	if err != nil || tried.IsZero() {
+		return err
+	}
+	return o.Write(ctx, Intact, Record{Tried: tried})
 }
 
 // EmptiedOn returns the record for a copy that is found empty on a file system, and had its backups on an earlier one.
