@@ -44,6 +44,12 @@ const (
 	standbyDir = "standby"
 )
 
+// A mark with clearedExt in findingsDir ends a finding. It never changes, so it is read once too.
+const (
+	findingsDir = "findings"
+	clearedExt  = ".cleared"
+)
+
 // isBrief reports whether a source answers from a memo. The reading that made it has found no file missing.
 func isBrief(src backend.Source) bool {
 	r, ok := src.(*recalled)
@@ -105,7 +111,7 @@ func (r *recalled) Open(ctx context.Context, name string) (io.ReadCloser, error)
 		return nil, r.down
 	case dir == journal.Dir && r.isBrief && hasNoJournal:
 		return nil, fs.ErrNotExist
-	case dir != history.Dir && dir != drillsDir && dir != standbyDir:
+	case dir != history.Dir && dir != drillsDir && dir != standbyDir && path.Ext(name) != clearedExt:
 		return r.Source.Open(ctx, name)
 	case !isRead && err == nil:
 		b, err = backend.ReadSmall(ctx, r.Source, name, backend.MaxCreate)

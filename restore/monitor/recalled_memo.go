@@ -134,13 +134,21 @@ func (r *recalled) readMemo(ctx context.Context) (m memo, ok bool) {
 func (s Status) copyOf(r *recalled) (c Copy, ok bool) {
 	where := r.String()
 	i := slices.IndexFunc(s.Copies, func(c Copy) bool { return c.Where == where })
-	isFinding := func(name string) bool { return name != path.Base(holds.File) }
-	if i < 0 || r.isUnsure || slices.ContainsFunc(r.memo.Lists["findings"], isFinding) ||
+	if i < 0 || r.isUnsure || hasFinding(r.memo.Lists[findingsDir]) ||
 		slices.ContainsFunc(s.unread, func(u unreadRecord) bool { return u.where == where }) {
 		return c, false
 	}
 	c = s.Copies[i]
 	return c, c.Problem == "" && c.isCounted() && !c.lock.hasFault() && (!c.followed || s.Follows())
+}
+
+// hasFinding reports whether the names in findings/ show a fault of the bucket. Where an account may not delete, the
+// reports about other copies stay for ever, and so do cleared findings with their marks.
+func hasFinding(names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool {
+		isCleared := path.Ext(name) == clearedExt || slices.Contains(names, name+clearedExt)
+		return !isCleared && path.Ext(name) != ".damage" && name != path.Base(holds.File)
+	})
 }
 
 // remember stores the memo of a thorough reading, or removes the last one.
