@@ -91,3 +91,16 @@ func TestWriterKeyEndsAFindingAboutWrongBytesOnlyWhenTheFileIsPruned(t *testing.
 	s.run(0, "prune -r READ --keep-last 1")
 	require.False(t, isReportedTomorrow())
 }
+
+func TestAVerificationThatFindsDamageEndsTheFailureOfAnEarlierOne(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.backup()
+	repo := backend.Dir("repo")
+	killed := finding.New(finding.UnfinishedVerify, finding.Thorough, "repo", io.ErrUnexpectedEOF)
+	require.NoError(t, finding.Open(t.Context(), "", repo).Add(t.Context(), killed))
+	s.dir = "repo"
+	s.damage(`/blobs/../`, flipLast)
+	s.run(4, "verify -r repo")
+	_, isLeft := finding.Open(t.Context(), "", repo).Get(finding.UnfinishedVerify)
+	require.False(t, isLeft)
+}

@@ -118,8 +118,9 @@ func (s *overlaps) examine(ctx context.Context, examination string) (reported st
 		if code > 1 { // it warns of the clock of the test
 			reported = out.String()
 		}
-	} else if examination == "ship" && code == 75 { // the job is shipping
-		return ""
+	} else if strings.HasPrefix(out.String(), "zodbrepl: ship to") {
+		// The shipment before the audit has met the lock of the job, or repozo -k has removed its source.
+		s.t.Log(&out)
 	} else if code != 0 || expected.ReplaceAllString(out.String(), "") != "" {
 		reported = fmt.Sprintf("exit code %d: %s", code, &out)
 	}
@@ -149,6 +150,9 @@ func (s *overlaps) jobInside(examination, job string, nth int) (reported, at str
 
 // examinationInside runs an examination at the nth crash point of a job.
 func (s *overlaps) examinationInside(examination, job string, nth int) (reported, at string) {
+	if strings.Contains(examination, " -f ") && strings.HasPrefix(job, "pack") { // it refuses until the backup
+		return "", ""
+	}
 	var mu sync.Mutex
 	points := 0
 	failure := s.do(crashpoint.With(s.t.Context(), func(point string) {

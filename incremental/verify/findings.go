@@ -80,6 +80,8 @@ func (v *verifier) recordDamage(ctx context.Context, record *finding.Record, dep
 	found := finding.New(finding.DamagedRepository, depth, v.repo.Source().String(), v.found.repository)
 	if err := record.Revise(ctx, new(found.WithExtent(files)), left); err != nil {
 		v.Log.Warn("cannot record a finding, so check does not report it", "kind", found.Kind, "err", err)
+	} else if hasReadAll { // damage is a result
+		record.Settle(ctx, v.Log, finding.UnfinishedVerify, depth, found.Subject, nil)
 	}
 }
 
