@@ -225,7 +225,10 @@ func (p *put) fetch(ctx context.Context, w wanted) *arrival {
 	if has, a.err = p.Have(w.Blob); has || a.err != nil {
 		return a
 	}
-	if a.err = cmp.Or(p.prepared(), p.hasRoom()); a.err != nil {
+	if a.err = p.prepared(); a.err != nil {
+		return a
+	}
+	if a.err = p.hasRoom(); a.err != nil {
 		return a
 	}
 	in, err := OpenListed(ctx, p.from, w.Blob)
