@@ -25,6 +25,8 @@ type tidied struct {
 	codec  codec.Codec // for new increments
 	broken string      // why the newest chain cannot be continued
 	header error       // the damaged header of an increment that was given its entry, which Data.fs has too
+	// hasReturned: the repository has been away, and has missed the newest increments. That explains broken.
+	hasReturned bool
 }
 
 // tidying is the work of tidy.
@@ -94,6 +96,7 @@ func (t *tidying) all(ctx context.Context) error {
 	}
 	t.dir.Files.Last = t.listing.LastStamp()
 	t.recordLostFile(ctx)
+	t.explainReturn(ctx)
 	switch {
 	case t.Full && (fault.IsUnusable(err) || errors.Is(err, errDatUnread)):
 		t.Log.Warn("the newest chain is damaged and is left unchanged", "repository", t.Repository, "err", err)
@@ -300,6 +303,16 @@ func (t *tidying) recordLostFile(ctx context.Context) {
 		t.dir.Found(ctx, finding.DamagedRepository, finding.Recent, t.Repository.String(),
 			fault.New(fault.Gap, "%s", t.broken).Remedy("for the damaged files and their repair: %s",
 				fault.Run("verify", "-r", t.Repository, "--quick")))
+	}
+}
+
+// explainReturn finds out whether the newest chain ends early because the log has continued that of a target.
+func (t *tidying) explainReturn(ctx context.Context) {
+	if t.broken == "" || t.last == nil || len(t.listing.NewestFiles()) == 0 {
+		return
+	}
+	if log, err := t.dir.History.Listing(ctx); err == nil && log.Removed(t.last.Entry.Name) {
+		t.broken, t.hasReturned = "the repository has missed the newest backups", true
 	}
 }
 

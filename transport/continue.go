@@ -167,6 +167,7 @@ type past struct {
 	zeros  history.Zeros
 
 	isNewHost bool // see ContinueOptions.isNewHost
+	isDoubt   bool // lacks is only a doubt: a pack may have removed the last transaction
 }
 
 func (p *past) head() history.Name { return p.sight.Line().At.Name }
@@ -254,11 +255,19 @@ func (p *past) compare(ctx context.Context, o ContinueOptions, target backend.So
 		c.Tried |= continuity.ProbeChain
 	}
 	v, err := c.Decide(ctx)
+	if err == nil && v.Relation == continuity.Foreign && p.isOwn(p.newest.Entry) {
+		own := c // a pack may have removed every backed-up transaction, which Data.fs.old then shows
+		own.IsStranger = false
+		if packed, err := own.Decide(ctx); err == nil && packed.Descends() {
+			return true, nil
+		}
+	}
 	switch {
 	case v.Descends():
 	case err != nil || c.IsBroken || c.Outage() != nil:
 		return false, cmp.Or(err, c.Damage, c.Outage())
 	case v.Relation != continuity.RolledBack && c.Newest.Is == continuity.Packable:
+		p.isDoubt = true
 		p.lacks = fault.New(fault.Diverged, "cannot determine whether a pack has removed the last transaction of %s "+
 			"from %s", p.where, o.Data)
 		if c.Unread != nil {

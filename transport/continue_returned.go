@@ -46,9 +46,15 @@ func (o ContinueOptions) continueReturned(ctx context.Context) error {
 	}
 	from, err := o.pastAfter(ctx, own, first)
 	if from != nil {
+		if from.isDoubt { // a master that has its repository warns of that, and continues
+			from.lacks = nil
+		}
 		err = from.mayContinue(o)
 	}
-	if err != nil {
+	switch {
+	case err != nil && len(o.Targets) == 0: // the shipment reports it
+		return nil
+	case err != nil:
 		return err
 	}
 
@@ -62,7 +68,7 @@ func (o ContinueOptions) continueReturned(ctx context.Context) error {
 			return err
 		}
 	}
-	return o.markMissed(ctx, hint.Head.Name)
+	return o.markMissed(ctx, cmp.Or(hint.Head, head).Name)
 }
 
 // pastAfter returns the longest history that a target has of the repository's epoch, or nil if none is longer than the
@@ -141,6 +147,7 @@ func (o ContinueOptions) markMissed(ctx context.Context, published history.Name)
 		return err
 	}
 	var missed history.Range
+	hasMissedData := false // an empty increment has no file
 	for _, name := range slices.Backward(listing.Entries) {
 		missed.First = name.Next()
 		if name.Number == 0 || name.Compare(published) <= 0 {
@@ -156,9 +163,9 @@ func (o ContinueOptions) markMissed(ctx context.Context, published history.Name)
 		if _, err := os.Lstat(o.Repository.Path(r.Data.File)); !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
-		missed.Last = cmp.Or(missed.Last, name)
+		missed.Last, hasMissedData = cmp.Or(missed.Last, name), hasMissedData || !r.Data.Empty()
 	}
-	if missed.Last.Epoch != missed.First.Epoch || listing.Removed(missed.Last) {
+	if !hasMissedData || missed.Last.Epoch != missed.First.Epoch || listing.Removed(missed.Last) {
 		return nil
 	}
 	return o.Repository.Create(ctx, "pruned/"+missed.String(), nil)

@@ -1,11 +1,15 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -15,8 +19,10 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/diskspace"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport"
 )
@@ -126,7 +132,8 @@ func TestDisksTakeTurnsAtOnePath(t *testing.T) {
 	}
 }
 
-// The disks have had all their chains for years, and the repository has only the newest.
+// newRotation leaves two disks that keep all their chains, and a repository that has only the newest. The disk b has
+// just come back.
 func newRotation(t *testing.T) *diskSite {
 	s := newDiskSite(t, "directory", "targets: ['file://WRITE?keep-last=-1']\nkeep-last: 1\nprune: true")
 	for turn, disks := 0, []string{"a", "b"}; turn < 3; turn++ {
@@ -151,6 +158,37 @@ func TestADiskHasLostOnlyWhatItOnceHad(t *testing.T) {
 	s.swap(s.dir, "b", "a")
 	require.Empty(t, s.after(1, "backup --full"))
 	s.run(0, "check")
+}
+
+func TestEachDiskHasItsOwnVerification(t *testing.T) {
+	s := newRotation(t)
+	isVerified := func() bool {
+		return !auditstate.Of{Repository: "repo", Copy: s.dir}.Read(t.Context(), auditstate.Intact).Since.IsZero()
+	}
+	s.after(1, "backup")
+	s.run(0, "verify")
+	s.swap(s.dir, "b", "a")
+	s.after(1, "backup")
+	require.False(t, isVerified())
+	s.swap(s.dir, "a", "b")
+	s.after(1, "backup")
+	require.True(t, isVerified())
+}
+
+func TestAnExchangeOfDisksIsRepeatedAfterACrash(t *testing.T) {
+	s := newRotation(t)
+	ctx := crashpoint.With(t.Context(), func(point string) {
+		if point == "disk set aside" {
+			runtime.Goexit()
+		}
+	})
+	results, _ := transport.Ship(ctx, transport.ShipOptions{Repository: "repo", Targets: []string{s.dir}})
+	require.Empty(t, results[0].Increments)
+	for _, disks := range [][]string{{"b", "a"}, {"a", "b"}} {
+		require.Empty(t, s.after(1, "backup --full"))
+		s.run(0, "check")
+		s.swap(s.dir, disks[0], disks[1])
+	}
 }
 
 func TestDisksTakeTurnsWithoutACommitBetween(t *testing.T) {
@@ -195,7 +233,7 @@ func TestAMissingMountIsAWarningUntilItIsBack(t *testing.T) {
 
 				s.swap(path, "below", "disk")
 				s.mount(path)
-				require.NotContains(t, s.after(0, "backup"), "restored")
+				require.Empty(t, s.after(0, "backup"))
 				s.run(0, "check")
 				require.Empty(t, s.after(1, "backup --full")+s.run(0, "verify"))
 				s.run(0, "check")
@@ -203,6 +241,59 @@ func TestAMissingMountIsAWarningUntilItIsBack(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAMissingMountOnAnSFTPServerIsAWarning(t *testing.T) {
+	s := newDiskSite(t, "directory", "")
+	server, home := sshtest.Start(t, sshtest.Options{Dir: s.dir, Chroot: true}), sshtest.NewHome(t)
+	home.Trust(server)
+	home.AddKey("id_ed25519", server.Key)
+	s.dir = filepath.Join(s.dir, "disk")
+	require.NoError(t, os.Mkdir(s.dir, 0o750))
+	s.configure("targets: ['" + server.URL("/disk") + "']")
+	mounted := func(r sshtest.Request) sshtest.Verdict {
+		if r.Op == "statvfs" && r.Path == s.dir {
+			return sshtest.Full(0)(r) // that is another file system
+		}
+		return sshtest.Pass
+	}
+
+	server.SetRule(mounted)
+	s.after(0, "backup")
+	server.SetRule(nil)
+	s.swap(s.dir, "disk", "below")
+	for range 3 {
+		s.after(1, "backup")
+		require.Contains(t, s.run(1, "check"), "is not mounted: since")
+	}
+	server.SetRule(mounted)
+	s.swap(s.dir, "below", "disk")
+	s.after(0, "backup")
+	s.run(0, "check")
+}
+
+func TestALiveBackupContinuesWhenItsRepositoryIsBack(t *testing.T) {
+	s := newDiskSite(t, "directory", "targets: ['WRITE']")
+	s.run(0, "backup")
+	for _, disks := range [][]string{{"disk", "below"}, {"below", "disk"}, nil} {
+		live := s.start("backup --live")
+		for range 2 {
+			s.uploads++
+			s.upload(filestorage.OID(1+s.uploads), "more")
+			until(t, "the commit in the target", func() bool {
+				var out bytes.Buffer
+				runUntil(t.Context(), []string{"zodbrepl", "recover", "-r", s.dir, "--stdout"}, &out, io.Discard)
+				return bytes.Equal(out.Bytes(), s.read(s.data))
+			})
+		}
+		_ = live.stop(t, syscall.SIGKILL) // it leaves its journals
+		if disks != nil {
+			s.swap("repo", disks[0], disks[1])
+		}
+	}
+	s.run(0, "backup")
+	require.Empty(t, s.run(0, "verify"))
+	s.run(0, "check")
 }
 
 func TestAMountThatComesAndGoesOnAnIdleSiteIsNoticed(t *testing.T) {
@@ -271,7 +362,7 @@ func TestAReturnedRepositoryContinuesWhereverItWasKilled(t *testing.T) {
 			require.NoError(t, err)
 		})
 		require.True(t, isKilled || nth > 3)
-		require.NotContains(t, s.after(1, "backup"), "restored")
+		require.Empty(t, s.after(1, "backup"))
 		require.Empty(t, s.run(0, "verify"), nth)
 		s.run(0, "check")
 		s.requireCurrent("READ")

@@ -14,15 +14,15 @@ func (t *Target) Mount(ctx context.Context) (m diskspace.Mount) {
 		if err != nil {
 			return err
 		}
-		m = diskspace.FindMount(dir, func(dir string) (string, error) {
+		m = diskspace.FindMount(dir, func(dir string) (diskspace.Disk, error) {
 			v, err := s.disk(ctx, dir)
 			switch {
 			case err != nil:
-				return "", err
-			case v.Fsid == 0: // as for NFS
-				return fmt.Sprint("blocks ", v.Blocks), nil
+				return diskspace.Disk{}, err
+			case v.Fsid == 0: // only its size distinguishes it
+				return diskspace.Disk{Device: v.Blocks}, nil
 			}
-			return fmt.Sprintf("%x", v.Fsid), nil
+			return diskspace.Disk{ID: fmt.Sprintf("%x", v.Fsid)}, nil
 		})
 		return nil
 	})

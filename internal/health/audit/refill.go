@@ -31,6 +31,9 @@ func (r *run) planRefill(ctx context.Context) {
 	if h, ok := r.of.Emptied(ctx); !ok || h.IsRefilling || h.MissingMount != "" {
 		return
 	}
+	if r.Policy == nil || r.Policy() == nil { // no target need be read
+		return
+	}
 	if err := r.noteEarlierChains(ctx); err != nil {
 		r.Log.Info("cannot determine which earlier backups the targets have", "repository", r.Place, "err", err)
 	}

@@ -185,7 +185,7 @@ func isBlob(f heal.File) bool { return strings.HasPrefix(f.Name, "blobs/") }
 // blobs may have been written below a mount point, so it need not be empty.
 func (r *run) hasBareStore(ctx context.Context, s *survey) bool {
 	past := r.of.Healings(ctx, r.now)
-	if n := len(past) - 1; backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) ||
+	if n := len(past) - 1; backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) || r.of.WasEmptied(ctx) ||
 		n >= 0 && strings.HasPrefix(past[n].First, "blobs/") && r.now.Sub(past[n].At) < oneIncident {
 		return false
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 // Disks may take turns at the path of a target. The records are those of the disk that is there. When the log of a
-// target has gone back, the chains and healings are set aside. A log does not change while its disk is away, so its
-// last entry identifies the disk when it returns, on any kind of storage, and also if one disk began as a clone of
+// target has gone back, they are set aside. A log does not change while its disk is away, so its last
+// entry identifies the disk when it returns, on any kind of storage, and also if one disk began as a clone of
 // another.
 
 // Away is what is known of a disk that is away. It is stored like a Reach, and raises no alarm.
@@ -18,6 +18,7 @@ type Away struct {
 	Head     history.Ref `json:"away_since"` // the last entry that was shipped there
 	Chains   []Reach     `json:"chains,omitempty"`
 	Healings []Healing   `json:"healings,omitempty"`
+	Intact   Record      `json:"verification,omitzero"`
 }
 
 // maxAway is the number of disks that are remembered for a path; the one that has been away longest goes first. A disk
@@ -60,6 +61,7 @@ func (o Of) Exchange(ctx context.Context, left, found history.Ref) (isKnown bool
 	}
 
 	gone := Away{Head: left, Chains: slices.Clone(chains), Healings: read[[]Healing](ctx, o, healedExt)}
+	gone.Intact = o.Read(ctx, Intact)
 	if err := o.setAside(ctx, gone.withoutChainsOf(back), away, found); err != nil {
 		return false, err
 	}
@@ -72,6 +74,10 @@ func (o Of) Exchange(ctx context.Context, left, found history.Ref) (isKnown bool
 		return false, err
 	}
 	if err := o.writeHealings(ctx, back.Healings); err != nil {
+		return false, err
+	}
+	back.Intact.Tried, back.Intact.Failure = gone.Intact.Tried, gone.Intact.Failure // they tell of the job
+	if err := o.Write(ctx, Intact, back.Intact); err != nil {
 		return false, err
 	}
 	return true, o.Repository.Remove(ctx, o.File(string(Present))) // an audit of this disk is due
@@ -100,7 +106,7 @@ func (o Of) setAside(ctx context.Context, gone Away, away []Away, found history.
 	for i, a := range away {
 		if a.Head == gone.Head {
 			gone.Chains = slices.DeleteFunc(gone.Chains, func(r Reach) bool { return !slices.Contains(a.Chains, r) })
-			gone.Healings = a.Healings
+			gone.Healings, gone.Intact = a.Healings, a.Intact
 		}
 		if a.Head == gone.Head || i <= len(away)-maxAway && a.Head != found {
 			outdated = append(outdated, a)

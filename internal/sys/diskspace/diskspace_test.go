@@ -26,7 +26,8 @@ func TestASimulatedDiskCoversItsDirectoriesAlone(t *testing.T) {
 
 	stop := diskspace.Simulate(func() (int64, int64) { return 100, 40 }, root+"/site", root+"/scratch")
 	defer diskspace.Simulate(func() (int64, int64) { return 10, -1 }, root+"/site/mount")()
-	require.Equal(t, diskspace.Disk{Device: at("scratch").Device, Size: 100, Free: 40, Files: -1}, at("site/repo"))
+	require.Equal(t, diskspace.Disk{Device: at("scratch").Device, ID: at("scratch").ID, Size: 100, Free: 40,
+		Files: -1}, at("site/repo"))
 	require.Zero(t, at("site/mount").Free)
 	require.NotEqual(t, at("site").Device, at("site/mount").Device)
 	require.Equal(t, real.Device, at("site2").Device)

@@ -1,7 +1,6 @@
 package diskspace
 
 import (
-	"fmt"
 	"path"
 	"path/filepath"
 	"strings"
@@ -11,7 +10,7 @@ import (
 type Mount struct {
 	Dir   string `json:"directory"`   // absolute, without symbolic links
 	Point string `json:"mount_point"` // Dir, or a directory above it
-	ID    string `json:"id"`          // of the file system; some kinds have a new one after each boot
+	ID    string `json:"id"`          // see Disk
 }
 
 // MountOf returns the file system of a local directory. A bind mount within one file system is no mount point.
@@ -20,28 +19,22 @@ func MountOf(dir string) Mount {
 	if err != nil {
 		return Mount{}
 	}
-	return FindMount(dir, func(dir string) (string, error) {
-		disk, err := At(dir)
-		if disk.ID == "" {
-			return fmt.Sprint("device ", disk.Device), err
-		}
-		return disk.ID, err
-	})
+	return FindMount(dir, At)
 }
 
-// FindMount is MountOf for any host. dir is as in Mount, and idOf identifies the file system of a directory.
-func FindMount(dir string, idOf func(dir string) (string, error)) Mount {
-	id, err := idOf(dir)
+// FindMount is MountOf for any host. dir is as in Mount, and at returns the Device and the ID of a directory's disk.
+func FindMount(dir string, at func(dir string) (Disk, error)) Mount {
+	disk, err := at(dir)
 	if err != nil || !path.IsAbs(dir) {
 		return Mount{}
 	}
-	m := Mount{Dir: dir, Point: dir, ID: id}
+	m := Mount{Dir: dir, Point: dir, ID: disk.ID}
 	for m.Point != "/" {
-		above, err := idOf(path.Dir(m.Point))
+		above, err := at(path.Dir(m.Point))
 		if err != nil {
 			return Mount{}
 		}
-		if above != id {
+		if above.Device != disk.Device || above.ID != disk.ID {
 			break
 		}
 		m.Point = path.Dir(m.Point)
@@ -64,7 +57,7 @@ func (m Mount) Has(point string) bool {
 	return m != Mount{} && m.Missing(Mount{Point: point}) == ""
 }
 
-// Replaces reports whether another file system is mounted where the directory was at an earlier time.
+// Replaces reports whether another file system is known to be mounted where the directory was at an earlier time.
 func (m Mount) Replaces(earlier Mount) bool {
-	return earlier != Mount{} && m.Has(earlier.Point) && m.ID != earlier.ID
+	return earlier.ID != "" && m.ID != "" && m.ID != earlier.ID && m.Has(earlier.Point)
 }

@@ -1,6 +1,7 @@
 package diskspace
 
 import (
+	"fmt"
 	"math"
 	"path/filepath"
 	"sync"
@@ -21,7 +22,7 @@ func Simulate(measure func() (size, free int64), dirs ...string) (stop func()) {
 	device := math.MaxUint64 - simulations.Add(1)
 	state := func() Disk {
 		size, free := measure()
-		return Disk{Device: device, Size: size, Free: max(free, 0), Files: -1}
+		return Disk{Device: device, ID: fmt.Sprint(device), Size: size, Free: max(free, 0), Files: -1}
 	}
 
 	var keys []string
