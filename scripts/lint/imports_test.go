@@ -53,7 +53,8 @@ var allowed = []struct{ from, to string }{
 		"internal/streams internal/zodb/revisions internal/zodb/salvage"},
 	{"internal/repo/dirlimit", "internal/fault"},
 	{"internal/repo/hintfacts", "incremental/backend incremental/finding incremental/hints incremental/history " +
-		"internal/fault"},
+		"internal/fault " +
+		"internal/sys/diskspace"},
 	{"internal/repo/keyinput", "incremental/backend incremental/history incremental/repository internal/fault " +
 		"internal/streams"},
 	{"internal/repo/layers", "incremental/backend internal/repo/dirlimit"},
