@@ -27,7 +27,7 @@ func (a *assessment) assessEvidence(c Copy) {
 	} else if a.isOverdue(a.limits.Audited, c.Complete, e.auditedAt()) {
 		a.Add(audit, c.Where, "%s has not been found complete %s", c.Where, sinceOrYet(c.Complete))
 	}
-	if failure := e.intact.Failure; failure != "" {
+	if failure := e.verifyFailure(); failure != "" {
 		a.Add(verify, c.Where, "%s: the last verification has failed: %s", c.Where, failure)
 	} else if a.isOverdue(a.limits.CopyVerified, c.Verified, c.PartlyVerified, a.lastVerifyTurn(c)) {
 		a.Add(verify, c.Where, "%s has not been verified %s", c.Where, sinceOrYet(c.Verified))
@@ -80,10 +80,22 @@ func (e *examinations) auditedAt() time.Time {
 	return e.present.Round.Began
 }
 
+// verifyFailure returns why the last turn of verify has failed, or "". An outage is over once an audit has found the
+// copy complete.
+func (e *examinations) verifyFailure() string {
+	if e.intact.WasAway && e.present.Since.After(e.intact.Tried) {
+		return ""
+	}
+	return e.intact.Failure
+}
+
 // lastVerifyTurn returns when verify last made progress. The round of a large copy takes longer than any useful limit.
 func (s Status) lastVerifyTurn(c Copy) time.Time {
 	if c.Where == s.Copies[0].Where {
 		return s.Run(hints.Verifications).Began
+	}
+	if c.examined.intact.WasAway {
+		return time.Time{}
 	}
 	return c.examined.intact.Tried
 }

@@ -144,7 +144,9 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 	}
 	defer lock.Close()
 	r.record = r.of.Read(ctx, r.depth)
-	if err = r.mustBeMounted(ctx); err == nil {
+	err = r.mustBeMounted(ctx)
+	isAway := err != nil
+	if !isAway {
 		r.findings = finding.Open(ctx, "", r.Place)
 		if err = turn(ctx); heal.IsLost(err) { // a prune has removed a list that was being read
 			err = turn(ctx)
@@ -162,6 +164,7 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 	if rec.Tried, rec.Failure = r.now, ""; r.Failure != nil {
 		rec.Failure = fault.Line(r.Failure)
 	}
+	rec.WasAway = isAway || errors.Is(r.Failure, fault.Unreachable)
 	r.notePutOff()
 	if r.IsComplete {
 		if !rec.Round.HasFault {

@@ -13,12 +13,12 @@ import (
 // Forget removes the evidence of a copy that is empty again. It still misses its chains. The time of the last turn of
 // verify stays, or the next one would be overdue at once.
 func (o Of) Forget(ctx context.Context) error {
-	tried := o.Read(ctx, Intact).Tried
+	last := o.Read(ctx, Intact)
 	err := o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(endsExt))
-	if err != nil || tried.IsZero() {
+	if err != nil || last.Tried.IsZero() {
 		return err
 	}
-	return o.Write(ctx, Intact, Record{Tried: tried})
+	return o.Write(ctx, Intact, Record{Tried: last.Tried, WasAway: last.WasAway})
 }
 
 // EmptiedOn returns the record for a copy that is found empty on a file system, and had its backups on an earlier one.

@@ -42,6 +42,8 @@ type Record struct {
 	// Failure is why the last turn, at Tried, could not be completed or could not record a finding.
 	Failure string    `json:"failure,omitempty"`
 	Tried   time.Time `json:"tried_at,omitzero"`
+	// WasAway: that Failure is only that the copy could not be reached.
+	WasAway bool `json:"was_away,omitempty"`
 	// Due is when the current or the next round is due.
 	Due   time.Time `json:"due_at,omitzero"`
 	Round Round     `json:"round,omitzero"`
