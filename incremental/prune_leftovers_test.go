@@ -58,7 +58,7 @@ func TestWhatOthersLeaveOfAChainGoesOnRequest(t *testing.T) {
 			require.ErrorIs(t, err, fault.Gap)
 			require.Contains(t, fault.Next(err), "zodbrepl prune -r "+string(w.repo)+" --orphans")
 
-			_, err = w.keepLast(1)
+			_, err = w.keepLast(9 - c.lost)
 			require.NoError(t, err)
 			require.FileExists(t, w.repo.Path(incs[c.lost+1].File), "the file may come back")
 
@@ -71,6 +71,19 @@ func TestWhatOthersLeaveOfAChainGoesOnRequest(t *testing.T) {
 			w.commit(5002)
 			require.Equal(t, "delta", w.backup(w.blobs).Action)
 		})
+	}
+}
+
+func TestWhatOthersLeaveOfAChainGoesWhenItHasExpired(t *testing.T) {
+	for _, lost := range []int{0, 1, 3, 5} {
+		w, incs := threeChains(t)
+		require.NoError(t, os.Remove(w.repo.Path(incs[lost].File)))
+		_, err := w.keepLast(3)
+		require.NoError(t, err)
+		require.Len(t, incrementsOf(t, w.repo), 3, lost)
+		verified, err := verify.Repository(t.Context(), w.repo, verify.Options{})
+		require.NoError(t, err)
+		require.Empty(t, verified.Warnings)
 	}
 }
 

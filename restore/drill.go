@@ -37,6 +37,9 @@ type DrillOptions struct {
 	Python  string        // that also opens the Data.fs, with ZODB; "": none
 	// AcceptDangling makes the references to missing objects that the drill finds no fault, now and later.
 	AcceptDangling bool
+	// RecordDamage gets the fault that the drill has found, and reports whether the repository has a finding of it
+	// now. nil: it has none.
+	RecordDamage func(error) bool
 	// CompleteCommand adds the options that select the database to a command in the next step of the evidence. The
 	// evidence holds text, which its readers cannot complete. May be nil.
 	CompleteCommand func(fault.Command) fault.Command
@@ -90,6 +93,7 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 	}
 	if res.OK = err == nil; !res.OK {
 		res.Problem, res.Next = err.Error(), fault.NextStep(err).Map(d.complete).String()
+		res.HasFinding = o.RecordDamage != nil && o.RecordDamage(err)
 	}
 	res.Seconds, res.Dangling = time.Since(started).Seconds(), d.dangling
 	switch werr := repository.WriteDrill(ctx, o.Place, res); {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 
 	"github.com/urfave/cli/v2"
 
@@ -94,6 +95,9 @@ func runDrill(ctx context.Context, o *drillOptions, out *ui.Console) error {
 	tell, tellBlobs, done := out.SiteProgress("drill")
 	drill := restore.DrillOptions{Place: place, Scratch: o.scratch, Python: o.python, AcceptDangling: o.acceptDangling}
 	drill.CompleteCommand = o.Advisor().Complete
+	drill.RecordDamage = func(err error) bool { // the end of the command repeats that, and warns of a failure
+		return app.RecordDamage(ctx, &o.Common, slog.New(slog.DiscardHandler), err)
+	}
 	drill.Reserve = o.reserve(ctx, place, out)
 	drill.Jobs, drill.Log, drill.Progress = o.Jobs, out.Logger(), tell
 	drill.Blobs = restore.BlobOptions{None: o.noBlobs, SkipMissing: o.skipMissingBlobs,

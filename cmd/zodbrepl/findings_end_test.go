@@ -104,3 +104,36 @@ func TestAVerificationThatFindsDamageEndsTheFailureOfAnEarlierOne(t *testing.T) 
 	_, isLeft := finding.Open(t.Context(), "", repo).Get(finding.UnfinishedVerify)
 	require.False(t, isLeft)
 }
+
+func TestADrillThatHasMetALostFileIsOverWhenTheFileIsBack(t *testing.T) {
+	for _, pattern := range []string{`\.fsz$`, `/blobs/../`} {
+		t.Run(pattern, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			s.configure("targets: ['WRITE']\nkeep-last: 1\nmax-age: 30d")
+			s.run(0, "backup")
+			require.NoError(t, os.Remove(s.stored(pattern)[0]))
+			s.fails("drill -r WRITE --scratch out")
+			require.Contains(t, s.run(2, "check"), "the last drill has failed")
+
+			s.later(24 * time.Hour)
+			s.run(0, "backup")
+			s.run(0, "check")
+			s.run(0, "backup --full")
+			require.Contains(t, s.run(0, "prune -v"), " all ")
+		})
+	}
+}
+
+func TestAVerificationThatCouldNotReachATargetIsOverWithItsNextAudit(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: ['WRITE']\nmax-age: 30d")
+	s.run(0, "backup")
+	require.NoError(t, os.Rename(s.dir, "away"))
+	s.run(0, "verify")
+	require.NoError(t, os.Rename("away", s.dir))
+	require.Contains(t, s.run(1, "check"), "the last verification has failed")
+
+	s.later(24 * time.Hour)
+	s.run(0, "backup")
+	s.run(0, "check")
+}

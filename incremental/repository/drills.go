@@ -28,6 +28,9 @@ type Drill struct {
 	Problem    string          `json:"problem,omitempty"`
 	Next       string          `json:"remedy,omitempty"`
 	OK         bool            `json:"ok"`
+	// HasFinding: the Problem is damage in the files of the repository, and was recorded there as a finding. So it
+	// ends with that finding.
+	HasFinding bool `json:"has_finding,omitempty"`
 	// Dangling is passed on from drill to drill; nil: none has examined the objects yet.
 	Dangling *KnownDangling `json:"known_dangling,omitempty"`
 }

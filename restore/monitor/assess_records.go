@@ -16,7 +16,7 @@ import (
 
 func (a *assessment) assessDrill() {
 	d, kind := a.Drill, triage.DrillFailed
-	if d == nil || d.OK {
+	if !a.hasDrillFault() {
 		return
 	}
 	where := cmp.Or(a.drillIn, d.Repository)

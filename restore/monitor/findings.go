@@ -35,8 +35,9 @@ type unreadRecord struct {
 // readRecords adds the drills and the findings in a repository. isOwn: this node backs up into it. In any other
 // repository, the findings about Data.fs and its blobs are those of another node.
 func (s *Status) readRecords(ctx context.Context, c *Copy, p Place, isOwn bool) {
-	s.readDrills(ctx, c, p.Source)
 	record := finding.Open(ctx, "", p.Source)
+	_, isDamaged := record.Get(finding.DamagedRepository)
+	s.readDrills(ctx, c, p.Source, isDamaged || record.Err() != nil)
 	if p.Local != "" {
 		record.Include(hints.Findings(ctx, backend.Dir(p.Local))...)
 	}
@@ -52,14 +53,18 @@ func (s *Status) readRecords(ctx context.Context, c *Copy, p Place, isOwn bool) 
 }
 
 // readDrills adds the evidence of a repository. A fault in one repository is not over because another one was
-// recovered since.
-func (s *Status) readDrills(ctx context.Context, c *Copy, src backend.Source) {
+// recovered since. mayBeDamaged: the repository has, or may have, a finding about its files.
+func (s *Status) readDrills(ctx context.Context, c *Copy, src backend.Source, mayBeDamaged bool) {
 	last, proven, err := repository.ReadDrills(ctx, src)
 	if err != nil {
 		s.addUnread(src.String(), fault.New(nil, "cannot read the results of the drills in %s", src).Because(err))
 	}
-	if last != nil && (s.Drill == nil || s.Drill.OK && (!last.OK || last.Started.After(s.Drill.Started))) {
-		s.Drill, s.drillIn = last, c.Where
+	if last != nil {
+		isOver := !last.OK && last.HasFinding && !mayBeDamaged
+		isFault := !last.OK && !isOver
+		if s.Drill == nil || !s.hasDrillFault() && (isFault || last.Started.After(s.Drill.Started)) {
+			s.Drill, s.drillIn, s.isDrillOver = last, c.Where, isOver
+		}
 	}
 	if err == nil && backend.AbilitiesOf(src).Has(backend.IsEncrypted) {
 		c.keyDrilled = &proven
@@ -68,6 +73,9 @@ func (s *Status) readDrills(ctx context.Context, c *Copy, src backend.Source) {
 		s.Drilled = proven
 	}
 }
+
+// hasDrillFault reports whether a drill has found a fault that is not known to be over.
+func (s Status) hasDrillFault() bool { return s.Drill != nil && !s.Drill.OK && !s.isDrillOver }
 
 // master identifies this node in the findings of a repository.
 func (s Status) master() finding.Master {

@@ -96,6 +96,7 @@ type Status struct {
 	found   condition // Condition, unless that is the recorded one
 	rival   condition // reports the first of the Others
 
+	isDrillOver  bool // Drill has failed at files that are restored or pruned since
 	wantsPatches bool
 	masterSince  time.Time // zero: it is not known
 }

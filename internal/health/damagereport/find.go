@@ -71,7 +71,7 @@ func recorded(ctx context.Context, repo backend.Source, master finding.Master,
 	reported, err := readReports(ctx, repo, tidy)
 	all = slices.Concat(all, record.All(), reported)
 	drill, _, unread := repository.ReadDrills(ctx, repo)
-	if drill != nil && !drill.OK {
+	if drill != nil && !drill.OK && !drill.HasFinding {
 		all = append(all, finding.Finding{Kind: failedDrill, Subject: repo.String(), Problem: drill.Problem,
 			Found: drill.Started})
 	}

@@ -16,8 +16,9 @@ import (
 	"zodbrepl/internal/health/extent"
 )
 
-// RecordDamage makes a finding of the damage that a command has met in a repository. verify records its own.
-func RecordDamage(ctx context.Context, c *Common, log *slog.Logger, err error) {
+// RecordDamage makes a finding of the damage that a command has met in a repository, and reports whether it has.
+// verify records its own.
+func RecordDamage(ctx context.Context, c *Common, log *slog.Logger, err error) (isRecorded bool) {
 	pointToDamage(ctx, c, log, err)
 	named, damage := backend.DamageIn(err)
 	where := site.Parse(named)
@@ -32,7 +33,7 @@ func RecordDamage(ctx context.Context, c *Common, log *slog.Logger, err error) {
 	isPassing := errors.Is(err, repository.ErrPruned) || c.Is.Has(Replays) && !errors.Is(damage, fault.Corrupt)
 	if damage == nil || where.Name == "" || c.Is.Has(Verifies) || isPassing || errors.Is(damage, fault.LaterFormat) ||
 		ctx.Err() != nil {
-		return
+		return false
 	}
 	known := []site.Address{c.DB.From, c.DB.Repository}
 	if !slices.ContainsFunc(known, where.Is) {
@@ -41,11 +42,14 @@ func RecordDamage(ctx context.Context, c *Common, log *slog.Logger, err error) {
 	place, failed := c.OpenBriefly(ctx, where.Among(known...), nil, log) // with the options of its URL
 	if failed != nil {
 		log.Warn("cannot record a finding, so check does not report it", "err", failed)
-		return
+		return false
 	}
 	defer place.Close()
 	found := finding.New(finding.DamagedRepository, finding.Thorough, place.String(), damage)
-	finding.Open(ctx, "", place).Keep(ctx, log, found.WithExtent(extentOf(err, damage)))
+	record := finding.Open(ctx, "", place)
+	record.Keep(ctx, log, found.WithExtent(extentOf(err, damage)))
+	stored, _ := record.Get(finding.DamagedRepository)
+	return stored.Depth == finding.Thorough
 }
 
 // extentOf returns the files of the damage at which a command has ended with err.
