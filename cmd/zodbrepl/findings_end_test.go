@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"io"
 	"os"
 	"strings"
@@ -125,15 +126,22 @@ func TestADrillThatHasMetALostFileIsOverWhenTheFileIsBack(t *testing.T) {
 }
 
 func TestAVerificationThatCouldNotReachATargetIsOverWithItsNextAudit(t *testing.T) {
-	s := newOffsite(t, "directory")
-	s.configure("targets: ['WRITE']\nmax-age: 30d")
-	s.run(0, "backup")
-	require.NoError(t, os.Rename(s.dir, "away"))
-	s.run(0, "verify")
-	require.NoError(t, os.Rename("away", s.dir))
-	require.Contains(t, s.run(1, "check"), "the last verification has failed")
+	for name, hasMountPoint := range map[string]bool{"no directory": false, "an empty mount point": true} {
+		t.Run(name, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			s.configure("targets: ['WRITE']\nmax-age: 30d")
+			s.run(0, "backup")
+			require.NoError(t, os.Rename(s.dir, "away"))
+			if hasMountPoint {
+				require.NoError(t, os.Mkdir(s.dir, 0o750))
+			}
+			s.run(0, "verify")
+			require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Rename("away", s.dir)))
+			require.Contains(t, s.run(1, "check"), "the last verification has failed")
 
-	s.later(24 * time.Hour)
-	s.run(0, "backup")
-	s.run(0, "check")
+			s.later(24 * time.Hour)
+			s.run(0, "backup")
+			s.run(0, "check")
+		})
+	}
 }

@@ -89,6 +89,9 @@ type Result struct {
 // ErrUnused is a kind of the failure for a copy that has never had a backup. It is not recorded: check reports that.
 var ErrUnused = errors.New("the copy has no backup yet")
 
+// errNoLog is a kind of the failure for a copy that has had backups, and may be an empty mount point.
+var errNoLog = errors.New("the copy has no log")
+
 // run is one turn on one copy.
 type run struct {
 	Site
@@ -164,7 +167,8 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 	if rec.Tried, rec.Failure = r.now, ""; r.Failure != nil {
 		rec.Failure = fault.Line(r.Failure)
 	}
-	rec.WasAway = isAway || errors.Is(r.Failure, fault.Unreachable)
+	rec.WasAway = isAway || errors.Is(r.Failure, fault.Unreachable) || errors.Is(err, fault.Absent) ||
+		errors.Is(err, errNoLog)
 	r.notePutOff()
 	if r.IsComplete {
 		if !rec.Round.HasFault {

@@ -74,7 +74,7 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 	case len(c.Past.Listing.Entries) == 0 && s.recorded == history.Ref{}:
 		return nil, fault.New(ErrUnused, "%s has no backup yet", r.Place)
 	case len(c.Past.Listing.Entries) == 0: // it may be an empty mount point
-		return nil, fault.New(nil, "%s has no log; is it mounted?", r.Place)
+		return nil, fault.New(errNoLog, "%s has no log; is it mounted?", r.Place)
 	default:
 		s.Catalog = c
 	}
