@@ -2,16 +2,20 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/testing/sitetest"
 	"zodbrepl/internal/testing/testkit"
 )
@@ -31,12 +35,43 @@ func simulatedProduct(t *testing.T) sitetest.Product {
 	formats, err := os.ReadFile("../../docs/format.md")
 	require.NoError(t, err)
 	testkit.Cores(t, 1) // with so little data, a second core only spins
-	runCommand := func(args []string) (int, string) {
-		var printed output
-		code := run(args, &printed, &printed)
-		return code, printed.String()
+	return sitetest.Product{Run: runWithHook, SimulateDisk: diskspace.Simulate, Cron: string(cron),
+		Formats: string(formats), Trace: *siteTrace}
+}
+
+// runWithHook implements [sitetest.Product.Run].
+func runWithHook(args []string, hook func(point string)) (int, string) {
+	ctx := context.Background()
+	if hook != nil {
+		ctx = crashpoint.With(ctx, hook)
+		ctx = crashpoint.WithReads(ctx, func(place, name string) {
+			place, _, _ = strings.Cut(place, "?")
+			hook(path.Join(place, name))
+		})
 	}
-	return sitetest.Product{Run: runCommand, Cron: string(cron), Formats: string(formats), Trace: *siteTrace}
+	var printed output
+	code := reviewed(ctx, args, &printed, &printed)
+	return code, printed.String()
+}
+
+func TestASiteLivesThroughOrdinaryEvents(t *testing.T) {
+	seed := testkit.Seed(t)
+	for name, patches := range map[string]sitetest.Patches{"without patches": {}, "with patches": patchedTargets} {
+		t.Run(name, func(t *testing.T) {
+			p := simulatedProduct(t)
+			p.Patches = patches
+			p.Ordinary(t, seed, func(event string) bool { return testkit.IsSampled(seed, name+"/"+event, 4) })
+		})
+	}
+}
+
+func TestASiteStaysWithinItsDownloadBudget(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/s3.md")
+	require.NoError(t, err)
+	if !strings.Contains(string(manual), sitetest.Budget) {
+		t.Error("docs/s3.md has another budget than the site")
+	}
+	simulatedProduct(t).Traffic(t, testkit.Size(10, 240), testkit.Size(3, 20))
 }
 
 func TestASiteSurvivesEachHarm(t *testing.T) {
@@ -101,6 +136,7 @@ func patchesOfYear(seed uint64) sitetest.Patches {
 
 func TestASiteSurvivesAnyYear(t *testing.T) {
 	p, first := simulatedProduct(t), testkit.Seed(t)
+	p.Eventful = true
 	for i := range cmp.Or(*siteYears, testkit.Size[uint64](1, 30)) {
 		p.Uneven, p.Patches = (first+i)%2 == 1, patchesOfYear(first+i)
 		if !t.Run(fmt.Sprint(first+i), func(t *testing.T) { p.History(t, first+i) }) {

@@ -3,7 +3,7 @@
 // The site has two hosts, a directory target that the standby follows, and an encrypted and locked bucket for which
 // the hosts have writer.key. The master runs the packaged cron file; the standby runs watch --once and verify.
 //
-//	sitetest.Product{Run: run, Cron: cron, Formats: page}.History(t, seed)
+//	sitetest.Product{Run: run, SimulateDisk: simulate, Cron: cron, Formats: page}.History(t, seed)
 //
 // A failure begins with the promise that is broken:
 //
@@ -11,6 +11,9 @@
 //	silence    without harm, check is OK and the scheduled commands print nothing
 //	last copy  no command destroys the last copy of a retained commit or blob, or replaces a good file
 //	steps      typing the first suggested step, repeatedly, reaches OK if the data exists somewhere
+//	reserve    healing, older chains and drills leave min-free, the next full backup and, beside Data.fs, a pack
+//	alarms     after two calm days, each problem of check has a cause, and each expired chain is gone or has a hold
+//	traffic    a day's downloads stay within the budget of docs/s3.md, and no old blob list is among them
 //	healing    a repository or target gets a file back without a person, if the master can read another copy of it
 //	patches    only a target that has opted in has any; it keeps and locks their bases, and gets a whole file in time
 //	formats    every file of a host or a copy has a row in docs/format.md

@@ -62,8 +62,10 @@ func readAll(r io.Reader, err error) string {
 
 // path returns where a file is now.
 func (s *site) path(name string) string {
-	if s.down == directory && strings.HasPrefix(name, directory) {
-		name = unmounted + strings.TrimPrefix(name, directory)
+	if rest, ok := strings.CutPrefix(name, directory); ok && s.down == directory {
+		name = unmounted + rest
+	} else if ok {
+		name = s.mountPoint + rest
 	}
 	return filepath.Join(s.root, name)
 }

@@ -99,9 +99,15 @@ func (s *site) injure(n need, h harm, fraction float64) injury {
 	if s.put(n.path(), f); h == removed {
 		s.remove(n.path())
 	}
-	s.isDisturbed, s.hasOrphans = true, s.hasOrphans || n.describesOthers()
+	s.noteHarm(n.where)
+	s.hasOrphans = s.hasOrphans || n.describesOthers()
 	s.scan()
 	return injury{n, h, was}
+}
+
+func (s *site) noteHarm(where string) {
+	s.isDisturbed = true
+	s.harmedAt[where] = append(s.harmedAt[where], time.Now())
 }
 
 // examination is what has to notice an injury.
@@ -123,19 +129,29 @@ func (i injury) noticed() examination {
 	return byAudit
 }
 
-// oldestChain returns the files that only the oldest chain of a copy needs, with its entries, unless it is the newest.
-// With the beginnings of the epochs before the next chain, that is what find -mtime -delete takes.
+// oldestChain returns the files that only the oldest chain of a copy needs, unless it is the newest.
 func (s *site) oldestChain(where string) []need {
-	all, kept := s.increments(where), map[string]string{}
+	all := s.increments(where)
 	for _, c := range all {
 		if c.Content.Full != all[0].Content.Full {
+			return s.chainsBefore(where, c.Content.Full)
+		}
+	}
+	return nil
+}
+
+// chainsBefore returns the files of a copy that only the chains before one need, with their entries. With the
+// beginnings of the epochs before that chain, that is what find -mtime -delete takes.
+func (s *site) chainsBefore(where string, chain position) []need {
+	all, kept := s.increments(where), map[string]string{}
+	for _, c := range all {
+		if c.Content.Full.path() >= chain.path() {
 			maps.Copy(kept, c.needs)
 			kept[fmt.Sprintf("log/%05d-%010d", c.Epoch, 0)] = ""
 		}
 	}
 	return slices.DeleteFunc(s.needs(where), func(n need) bool {
 		_, isKept := kept[n.name]
-		return isKept || len(kept) == 0 || strings.HasPrefix(n.name, "log/") &&
-			n.name < fmt.Sprintf("log/%05d", all[0].Epoch)
+		return isKept || strings.HasPrefix(n.name, "log/") && n.name < fmt.Sprintf("log/%05d", all[0].Epoch)
 	})
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// History lives through a year with three episodes. The seed determines the events, but not the order of a command's
-// goroutines.
+// History lives through a year with three episodes, and perhaps an ordinary event. The seed determines the events, but
+// not the order of a command's goroutines.
 func (p Product) History(t *testing.T, seed uint64) {
 	h := history{p.newSite(t), rand.New(rand.NewPCG(seed, 0))}
 	h.simulate(t, beginning, func() {
@@ -28,10 +28,16 @@ func (p Product) History(t *testing.T, seed uint64) {
 		h.randomWork()
 		first := h.between(10*day, 170*day)
 		second := h.between(max(first, 170*day), first+180*day)
-		for _, at := range []time.Duration{first, second, 365 * day} {
-			h.note("a quiet time")
-			h.pass(time.Until(beginning.Add(at)))
+		// The ordinary event has numbers of its own, so it does not change the episodes of a seed.
+		other := history{h.site, rand.New(rand.NewPCG(seed, 1))}
+		eventful := other.IntN(3)
+		for i, at := range []time.Duration{first, second, 365 * day} {
+			h.quietUntil(beginning.Add(at))
 			h.episode()
+			if p.Eventful && i == eventful {
+				other.meet(pick(other, ordinaries...))
+				other.meterDay(func() {})
+			}
 		}
 		if h.IntN(4) == 0 {
 			h.cleanUp()
@@ -49,6 +55,14 @@ func pick[T any](h history, among ...T) T { return among[h.IntN(len(among))] }
 
 func (h history) between(least, most time.Duration) time.Duration {
 	return (least + time.Duration(h.Int64N(int64(most-least)))).Truncate(time.Minute)
+}
+
+// quietUntil lets the time to the next episode pass. No expired chain may outlast it.
+func (h history) quietUntil(end time.Time) {
+	h.note("a quiet time")
+	if h.pass(max(time.Until(end), 0)); h.surplus() != nil {
+		h.calm()
+	}
 }
 
 // episode leads from one healthy state to the next.

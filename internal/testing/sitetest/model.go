@@ -40,6 +40,8 @@ type claim struct {
 
 type position struct{ Epoch, Number int }
 
+const maxEpoch = 99999
+
 func (p position) path() string { return fmt.Sprintf("log/%05d-%010d", p.Epoch, p.Number) }
 
 type entry struct {
@@ -87,7 +89,9 @@ func (s *site) observe() {
 	for _, path := range slices.Sorted(maps.Keys(s.files)) { // the repositories first, which have the whole files
 		if _, isKnown := s.claims[path]; !isKnown && strings.Contains(path, "/log/") {
 			if m := entryPath.FindStringSubmatch(path); m != nil {
-				s.claims[path] = s.newClaim(m[1], m[2])
+				c := s.newClaim(m[1], m[2])
+				c.isOver = c.Content != nil && s.isMarked(c)
+				s.claims[path] = c
 			}
 		}
 	}
@@ -105,6 +109,7 @@ func (s *site) observe() {
 	}
 	s.requireSources(was)
 	s.requireBases()
+	s.requireReserve(was)
 }
 
 // requireSources fails if a file that the copy with the longer retention lacks has just left all the others. The
@@ -181,6 +186,19 @@ func (s *site) newClaim(where, name string) claim {
 	return c
 }
 
+// isMarked reports whether a mark of a prune covers an entry. A repository that continues the log of a target may get
+// the last entry in that way, without its files.
+func (s *site) isMarked(c claim) bool {
+	for path := range s.files {
+		if strings.HasPrefix(path, c.where+"pruned/") {
+			if m := prunedPath.FindStringSubmatch(path); m != nil && "log/"+m[2] <= c.name && c.name <= "log/"+m[3] {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // notePruned ends the claims in a range, which the retention policy must have given up.
 func (s *site) notePruned(where, first, last string) {
 	s.endClaims(func(c claim) bool {
@@ -227,6 +245,12 @@ func (s *site) increments(where string) (all []claim) {
 	}
 	slices.SortFunc(all, func(a, b claim) int { return strings.Compare(a.name, b.name) })
 	return all
+}
+
+// newestChain returns the position of the newest full backup of a copy.
+func (s *site) newestChain(where string) position {
+	all := s.increments(where)
+	return all[len(all)-1].Content.Full
 }
 
 // need is a file that a copy must have.

@@ -15,11 +15,15 @@ import (
 const maxSteps, maxRepeats = 12, 3
 
 // followSteps types the first step that check suggests, until it is OK on both hosts. If a command fails, the operator
-// goes on with the step that it suggests.
-func (s *site) followSteps() {
+// goes on with the step that it suggests. For injuries that have healed by themselves, the operator waits instead.
+func (s *site) followSteps(injuries ...injury) {
 	seen := map[string]int{}
 	for steps := 0; ; steps++ {
 		host, problem := s.check()
+		if host != "" && steps == 0 && s.areHealed(injuries) {
+			s.awaitAllClear(injuries)
+			host, problem = s.check()
+		}
 		if host == "" {
 			if steps > 0 { // the master learns what the standby has reported since the last backup
 				s.pass(time.Minute)
@@ -170,7 +174,7 @@ func (s *site) shell(words []string) {
 	var names []string
 	for _, word := range words {
 		if name, ok := strings.CutPrefix(word, s.root+"/"); ok {
-			names = append(names, name)
+			names = append(names, strings.Replace(name, s.mountPoint, directory, 1))
 		}
 	}
 	if words[0] == "rm" {

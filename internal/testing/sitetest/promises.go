@@ -36,7 +36,7 @@ func (s *site) settle(injuries ...injury) {
 	fromTape := map[string]bool{}
 	for _, i := range injuries {
 		isNeeded := slices.ContainsFunc(s.needs(i.where), func(n need) bool { return n.name == i.name })
-		if s.isExpendable(i.need) {
+		if s.harmOf(i.need) != "" && s.isExpendable(i.need) {
 			s.expendable = append(s.expendable, i.need)
 			continue
 		}
@@ -47,7 +47,11 @@ func (s *site) settle(injuries ...injury) {
 			fromTape[i.path()] = true
 		}
 	}
-	s.followSteps()
+	if len(fromTape) > 0 { // the operator is there anyway
+		s.followSteps()
+	} else {
+		s.followSteps(injuries...)
+	}
 	s.giveUp()
 	// The next audit may restore a dispensable file, and must renew the old lock that a file has on the tape.
 	awaitsAudit := func(n need) bool { return s.isDispensable(n) || fromTape[n.path()] && s.harmOf(n) == unlocked }

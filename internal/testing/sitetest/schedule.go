@@ -85,7 +85,19 @@ func (s *site) scheduled(host string, args ...string) {
 	if !s.isUp(host) {
 		return
 	}
-	code, printed := s.run(host, args...)
+	var hook func(point string)
+	if args[0] == "drill" && s.fullDisk == diskOf(host+live) {
+		hook = s.watchDrill(host)
+	}
+	code, printed := s.runWith(hook, host, args...)
+	s.requireSilence(args[0], code, printed)
+	if host == s.master {
+		s.hasFailed[args[0]] = code != 0 || args[0] == "verify" && slices.Contains(s.stores(), s.down)
+	}
+}
+
+// requireSilence reports a job that fails or prints something on a healthy site.
+func (s *site) requireSilence(job string, code int, printed string) {
 	if s.awaitsAllClear && allClear.MatchString(printed) {
 		printed, s.awaitsAllClear = allClear.ReplaceAllString(printed, ""), false
 	}
@@ -99,6 +111,6 @@ func (s *site) scheduled(host string, args ...string) {
 		}
 	}
 	if !s.isDisturbed && (code != 0 || printed != "") {
-		s.t.Error(s.shorten("silence: without harm, " + args[0] + " fails or prints: " + printed))
+		s.t.Error(s.shorten("silence: without harm, " + job + " fails or prints: " + printed))
 	}
 }

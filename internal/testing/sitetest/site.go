@@ -20,13 +20,19 @@ import (
 
 // Product is what is tested.
 type Product struct {
-	Run  func(args []string) (code int, printed string) // runs a command line in this process
-	Cron string                                         // the packaged cron file
+	// Run runs a command line in this process. Unless hook is nil, the command calls it with the name of each crash
+	// point, and with the path or URL of each file of a copy that it opens.
+	Run func(args []string, hook func(point string)) (code int, printed string)
+	// SimulateDisk makes the product see one disk in the directories, until stop is called.
+	SimulateDisk func(measure func() (size, free int64), dirs ...string) (stop func())
+	Cron         string // the packaged cron file
 	// Formats is the text of docs/format.md, which must have a row for each file of the site.
 	Formats string
 	// Uneven: in a History, one copy retains its backups for longer than the others.
 	Uneven bool
-	Small  bool // the site has no bucket and no standby, so no copy outvotes another
+	// Eventful: a History also has one of the ordinary events.
+	Eventful bool
+	Small    bool // the site has no bucket and no standby, so no copy outvotes another
 	// Packed: before a single harm the database was packed, and unless the site is Small, its standby was promoted.
 	Packed  bool
 	Patches Patches
@@ -48,6 +54,7 @@ const (
 
 	unmounted = "unmounted/" // has the files of the directory while that is down
 	keyHolder = "vault"      // the host that has recovery.key
+	spare     = "spare"      // the host of the nightly restore
 )
 
 // beginning is a Monday in the past of the real clock.
@@ -60,13 +67,12 @@ max-audit-age: 3d
 max-copy-verify-age: 30d
 min-free: 1M
 accept-handover: true
-scratch: ROOT/HOST/scratch
 storages:
   main:
     data: ROOT/HOST/zeo/Data.fs
     blobs: ROOT/HOST/zeo/blobs
     repository: ROOT/HOST/repository
-    from: ROOT/directory
+    from: %s
     targets:
       - %s
 `
@@ -83,7 +89,19 @@ type site struct {
 	documented namePatterns
 	files      map[string]file
 	decoded    map[string]*decoded
+	meter      *meter // nil: downloads are not counted
 	trace      []string
+
+	mountPoint string   // of the directory
+	shelved    int      // how many disks were taken away
+	fullDisk   string   // the disk that is nearly full
+	capacity   int64    // of that disk, for the files of the site
+	disconnect []func() // ends the simulation of each disk
+
+	hasFailed  map[string]bool        // by job, at its last run on the master
+	harmedAt   map[string][]time.Time // by copy
+	heldSince  map[string]time.Time   // since when a hold is known to keep the chain of an entry
+	isDirected bool                   // an event must take place
 
 	longer          string // the target with keepLonger
 	master, standby string
@@ -99,12 +117,22 @@ type site struct {
 func (p Product) newSite(t *testing.T) *site {
 	t.Setenv("ZODBREPL_CONFIG", "")
 	t.Setenv("ZODBREPL_NODE_NAME", "")
+	t.Setenv("ZODBREPL_SCRATCH", "")
 	root, err := os.MkdirTemp("", "site")
 	s := &site{Product: p, t: t, root: root, store: s3test.StartMemory(t), master: "bms1", standby: "bms2",
-		decoded: map[string]*decoded{}, model: newModel()}
+		decoded: map[string]*decoded{}, model: newModel(), mountPoint: directory,
+		harmedAt: map[string][]time.Time{}, hasFailed: map[string]bool{},
+		heldSince: map[string]time.Time{}}
 	s.must(err)
 	t.Cleanup(func() { os.RemoveAll(root) })
-	t.Setenv("ZODBREPL_SCRATCH", t.TempDir()) // drill -r would share the default with other test processes
+	for _, disk := range []string{s.master + "/", s.standby + "/", directory} {
+		s.connect(disk)
+	}
+	t.Cleanup(func() {
+		for _, stop := range s.disconnect {
+			stop()
+		}
+	})
 	s.readSchedule()
 	s.documented, err = readNamePatterns(p.Formats)
 	s.must(err)
@@ -132,12 +160,8 @@ func (s *site) install() {
 	var err error
 	s.identities, err = age.ParseIdentities(strings.NewReader(s.read("keys/recovery.key")))
 	s.must(err)
-	text := fmt.Sprintf(configuration, keepWithin/day, fullEvery/day, s.target(directory))
-	if !s.Small {
-		text += "      - " + s.target(bucket) + "\n"
-	}
+	s.configure()
 	for _, host := range []string{s.master, s.standby} {
-		s.write(host+".yaml", strings.NewReplacer("ROOT", s.root, "HOST", host).Replace(text))
 		s.write(host+live+"blobs/.layout", "lawn")
 		s.must(os.Chmod(s.path(host+live+"blobs"), 0o755)) // so a standby's blobs are no hard links
 		for _, dir := range []string{host + repository, host + "/scratch", directory} {
@@ -151,6 +175,17 @@ func (s *site) install() {
 		s.commit(1, 2)
 	}
 	s.pass(time.Minute)
+}
+
+// configure writes the configuration of both hosts.
+func (s *site) configure() {
+	text := fmt.Sprintf(configuration, keepWithin/day, fullEvery/day, s.path(directory), s.target(directory))
+	if !s.Small {
+		text += "      - " + s.target(bucket) + "\n"
+	}
+	for _, host := range []string{s.master, s.standby} {
+		s.write(host+".yaml", strings.NewReplacer("ROOT", s.root, "HOST", host).Replace(text))
+	}
 }
 
 // target returns the line of a target in the configuration.
@@ -190,26 +225,40 @@ func (s *site) address(where, key string) string {
 // logIn makes this process one of a host.
 func (s *site) logIn(host string) {
 	config := s.path(host + ".yaml")
-	if host == keyHolder {
+	if host == keyHolder || host == spare {
 		config = ""
 	}
 	os.Setenv("ZODBREPL_CONFIG", config)
 	os.Setenv("ZODBREPL_NODE_NAME", host)
+	os.Setenv("ZODBREPL_SCRATCH", s.path(host+"/scratch")) // drill -r would share the default with other test processes
 }
 
 func (s *site) run(host string, args ...string) (code int, printed string) {
+	return s.runWith(nil, host, args...)
+}
+
+// runWith runs a command with the hook of [Product.Run].
+func (s *site) runWith(hook func(point string), host string, args ...string) (code int, printed string) {
 	s.logIn(host)
 	s.store.With(func(c *s3test.Contents) {
 		if c.Now, c.Intercept = time.Now(), s.policy; s.down == bucket {
 			c.Intercept = unavailable
 		}
 	})
+	if s.meter != nil && args[0] != "verify" {
+		var stop func(*s3test.Contents)
+		s.store.With(func(c *s3test.Contents) { stop = s.meter.start(c) })
+		defer s.store.With(stop)
+	}
 	if host == s.standby && (args[0] == "check" || args[0] == "verify") {
 		defer s.lockAsWatch().Close()
 	}
 	s.note("%s$ zodbrepl %s", host, strings.Join(args, " "))
-	code, printed = s.Run(append([]string{"zodbrepl"}, args...))
+	code, printed = s.Run(append([]string{"zodbrepl"}, args...), hook)
 	for line := range strings.Lines(printed) {
+		if slices.Contains(args, "--json") { // the caller notes what it needs
+			break
+		}
 		line, _, _ = strings.Cut(strings.TrimRight(line, "\n"), " | ") // the measures of check
 		s.trace = append(s.trace, "        "+line)
 	}

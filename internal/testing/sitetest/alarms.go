@@ -1,0 +1,136 @@
+package sitetest
+
+import (
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// cause is something that is wrong now, by the model.
+type cause struct {
+	text  string
+	names *regexp.Regexp // matches a problem of check that it explains
+}
+
+// repeatedWithin is the longest outage, a week until the next verification, and the 30 days for which check remembers
+// that a copy was healed.
+const repeatedWithin = (50 + 7 + 30) * day
+
+// causes returns all that justifies an alarm.
+func (s *site) causes() (all []cause) {
+	add := func(text, pattern string) { all = append(all, cause{text, regexp.MustCompile(pattern)}) }
+	if s.fullDisk != "" {
+		add(s.fullDisk+" is nearly full", s.nameOf(s.fullDisk)+`.*(free|space|full)|drill`)
+	}
+	if s.down != "" {
+		add(s.down+" is down", s.nameOf(s.down))
+	}
+	if s.hasFailed["drill"] {
+		add("no drill has succeeded since one failed", "drill has failed|drill of .* failed")
+	}
+	if s.hasFailed["verify"] {
+		add("no verification has succeeded since one failed", "not been verified")
+	}
+	for _, where := range s.copies() {
+		if harmed := s.harmed(where); len(harmed) > 0 {
+			add(harmed[0].path()+" is "+string(s.harmOf(harmed[0])), s.nameOf(where))
+		}
+		if times := s.harmedAt[where]; len(times) > 1 && time.Since(times[len(times)-2]) < repeatedWithin {
+			add(where+" was harmed again", s.nameOf(where)+`.* repeated damage`)
+		}
+	}
+	return all
+}
+
+// nameOf returns a regular expression for the way in which the product names a copy, a disk or a host.
+func (s *site) nameOf(what string) string {
+	switch {
+	case what == bucket:
+		return "s3://memory/bucket"
+	case !strings.HasSuffix(what, "/"):
+		return what
+	}
+	return regexp.QuoteMeta(s.path(what)) + `($|[^-])` // the directory may have been replaced
+}
+
+// problems returns those that check reports on the hosts that are up.
+func (s *site) problems() (all []string) {
+	for _, host := range []string{s.master, s.standby} {
+		if !s.isUp(host) {
+			continue
+		}
+		var result struct{ Findings []struct{ Finding string } }
+		code := s.query(host, &result, "check")
+		if code != 0 && len(result.Findings) == 0 {
+			s.fail("alarms: check on %s exits with code %d, and names no problem", host, code)
+		}
+		for _, f := range result.Findings {
+			s.note("problem: %s", f.Finding)
+			all = append(all, f.Finding)
+		}
+	}
+	return all
+}
+
+// query decodes the JSON of a command.
+func (s *site) query(host string, result any, command string) (code int) {
+	code, printed := s.run(host, command, "--json")
+	_, object, _ := strings.Cut(printed, "{")
+	if err := json.NewDecoder(strings.NewReader("{" + object)).Decode(result); err != nil {
+		s.fail("alarms: %s on %s prints no result: %v", command, host, err)
+	}
+	return code
+}
+
+// calm lets two days pass without an event or an operator. Then each problem of check must have a cause, and without
+// problems each copy must hold what its policy says. It returns the problems.
+func (s *site) calm() (problems []string) {
+	s.note("two calm days")
+	s.pass(day)
+	s.pass(day)
+	return s.requireCauses()
+}
+
+// requireCauses is the end of calm.
+func (s *site) requireCauses() (problems []string) {
+	s.forgetExpired()
+	problems, causes := s.problems(), s.causes()
+	for _, problem := range problems {
+		explains := func(c cause) bool { return c.names.MatchString(problem) || heldWarning.MatchString(problem) }
+		if !slices.ContainsFunc(causes, explains) {
+			s.fail("alarms: two days after the last event, check reports: %s\nthe causes that exist: %q",
+				problem, textsOf(causes))
+		}
+	}
+	s.requirePolicy(problems)
+	if problems == nil {
+		s.requireWhole()
+		s.isDisturbed = s.fullDisk != "" || s.down != ""
+	}
+	return problems
+}
+
+func textsOf(causes []cause) (texts []string) {
+	for _, c := range causes {
+		texts = append(texts, c.text)
+	}
+	return texts
+}
+
+// areHealed reports whether there were injuries, and nothing is left of them that the jobs of the hosts cannot see.
+func (s *site) areHealed(injuries []injury) bool {
+	isLeft := func(i injury) bool { return i.noticed() == byKeyHolder || !s.holds(s.files[i.path()], i.was.plain) }
+	return len(injuries) > 0 && !slices.ContainsFunc(injuries, isLeft) && len(s.harmed(s.copies()...)) == 0
+}
+
+// awaitAllClear requires the alarms of healed injuries to end. Those of wrong bytes, and of a weekly job that has
+// failed, may wait for the next weekly jobs.
+func (s *site) awaitAllClear(injuries []injury) {
+	hasWrongBytes := slices.ContainsFunc(injuries, func(i injury) bool { return i.noticed() == byVerify })
+	if hasWrongBytes || s.hasFailed["verify"] || s.hasFailed["drill"] {
+		s.pass(7 * day)
+	}
+	s.calm()
+}
