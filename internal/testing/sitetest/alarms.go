@@ -27,11 +27,8 @@ func (s *site) causes() (all []cause) {
 	if s.down != "" {
 		add(s.down+" is down", s.nameOf(s.down))
 	}
-	if s.hasFailed["drill"] {
-		add("no drill has succeeded since one failed", "drill has failed|drill of .* failed")
-	}
-	if s.hasFailed["verify"] {
-		add("no verification has succeeded since one failed", "not been verified")
+	for text, pattern := range s.missed {
+		add(text, pattern)
 	}
 	for _, where := range s.copies() {
 		if harmed := s.harmed(where); len(harmed) > 0 {
@@ -42,6 +39,20 @@ func (s *site) causes() (all []cause) {
 		}
 	}
 	return all
+}
+
+// noteResult keeps the causes that only the next run of a weekly job can end: that job has left its work undone.
+func (s *site) noteResult(host, job string, code int) {
+	text := job + " on " + host + " has left its work undone"
+	delete(s.missed, text)
+	switch {
+	case job == "drill" && code != 0 && s.fullDisk != "":
+		s.missed[text] = "^drill of .* failed without a result"
+	case job == "verify" && host == s.standby && s.down == directory:
+		s.missed[text] = "^verify of .* failed without a result"
+	case job == "verify" && host == s.master && (code != 0 || slices.Contains(s.stores(), s.down)):
+		s.missed[text] = "has not been verified"
+	}
 }
 
 // nameOf returns a regular expression for the way in which the product names a copy, a disk or a host.
@@ -93,6 +104,15 @@ func (s *site) calm() (problems []string) {
 	return s.requireCauses()
 }
 
+// calmDown is calm, and then waits for the weekly jobs if only they can end a problem.
+func (s *site) calmDown() (problems []string) {
+	if problems = s.calm(); problems == nil || len(s.missed) == 0 {
+		return problems
+	}
+	s.pass(7 * day)
+	return s.requireCauses()
+}
+
 // requireCauses is the end of calm.
 func (s *site) requireCauses() (problems []string) {
 	s.forgetExpired()
@@ -125,12 +145,11 @@ func (s *site) areHealed(injuries []injury) bool {
 	return len(injuries) > 0 && !slices.ContainsFunc(injuries, isLeft) && len(s.harmed(s.copies()...)) == 0
 }
 
-// awaitAllClear requires the alarms of healed injuries to end. Those of wrong bytes, and of a weekly job that has
-// failed, may wait for the next weekly jobs.
+// awaitAllClear requires the alarms of healed injuries to end. Those of wrong bytes may wait for the next verification.
 func (s *site) awaitAllClear(injuries []injury) {
 	hasWrongBytes := slices.ContainsFunc(injuries, func(i injury) bool { return i.noticed() == byVerify })
-	if hasWrongBytes || s.hasFailed["verify"] || s.hasFailed["drill"] {
-		s.pass(7 * day)
+	if hasWrongBytes {
+		s.pass(s.untilNext("verify") + time.Minute)
 	}
-	s.calm()
+	s.calmDown()
 }

@@ -61,7 +61,7 @@ func (p Product) Ordinary(t *testing.T, seed uint64, isWanted func(name string) 
 func (h history) meet(event ordinary) {
 	h.note("EVENT: %s", event.name)
 	event.live(h)
-	if h.calm() != nil {
+	if h.calmDown() != nil {
 		h.settle()
 	}
 }

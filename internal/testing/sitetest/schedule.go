@@ -91,9 +91,7 @@ func (s *site) scheduled(host string, args ...string) {
 	}
 	code, printed := s.runWith(hook, host, args...)
 	s.requireSilence(args[0], code, printed)
-	if host == s.master {
-		s.hasFailed[args[0]] = code != 0 || args[0] == "verify" && slices.Contains(s.stores(), s.down)
-	}
+	s.noteResult(host, args[0], code)
 }
 
 // requireSilence reports a job that fails or prints something on a healthy site.

@@ -98,7 +98,7 @@ type site struct {
 	capacity   int64    // of that disk, for the files of the site
 	disconnect []func() // ends the simulation of each disk
 
-	hasFailed  map[string]bool        // by job, at its last run on the master
+	missed     map[string]string      // the causes of noteResult, with their patterns
 	harmedAt   map[string][]time.Time // by copy
 	heldSince  map[string]time.Time   // since when a hold is known to keep the chain of an entry
 	isDirected bool                   // an event must take place
@@ -121,7 +121,7 @@ func (p Product) newSite(t *testing.T) *site {
 	root, err := os.MkdirTemp("", "site")
 	s := &site{Product: p, t: t, root: root, store: s3test.StartMemory(t), master: "bms1", standby: "bms2",
 		decoded: map[string]*decoded{}, model: newModel(), mountPoint: directory,
-		harmedAt: map[string][]time.Time{}, hasFailed: map[string]bool{},
+		harmedAt: map[string][]time.Time{}, missed: map[string]string{},
 		heldSince: map[string]time.Time{}}
 	s.must(err)
 	t.Cleanup(func() { os.RemoveAll(root) })
@@ -230,7 +230,7 @@ func (s *site) logIn(host string) {
 	}
 	os.Setenv("ZODBREPL_CONFIG", config)
 	os.Setenv("ZODBREPL_NODE_NAME", host)
-	os.Setenv("ZODBREPL_SCRATCH", s.path(host+"/scratch")) // drill -r would share the default with other test processes
+	os.Setenv("ZODBREPL_SCRATCH", s.path(host+"/scratch")) // also for drill -r, which reads no configuration
 }
 
 func (s *site) run(host string, args ...string) (code int, printed string) {

@@ -302,7 +302,7 @@ func (s *site) restore(saved snapshot) {
 	}
 	s.model, s.isDisturbed, s.awaitsAllClear = saved.model.clone(), false, false
 	clear(s.harmedAt)
-	clear(s.hasFailed)
+	clear(s.missed)
 	clear(s.heldSince)
 	s.hasOrphans, s.hasForgotten, s.expendable = false, false, nil
 	s.scan()
