@@ -53,8 +53,8 @@ func (s *Status) MapCommands(change func(fault.Command) fault.Command) {
 		c.step = c.nextStep().Map(change)
 		c.Next = c.step.String()
 	}
-	for i := range s.Holds {
-		h := &s.Holds[i]
+	for i := range s.Held {
+		h := &s.Held[i]
 		h.Step = h.Step.Map(change)
 		h.Remedy = h.Step.String()
 	}

@@ -19,12 +19,12 @@ func (s *Status) readHolds(ctx context.Context, src backend.Source) {
 	now, _ := clock.Now() // the command has failed without it
 	record, err := holds.Read(ctx, src, now)
 	s.addUnread(src.String(), err)
-	s.Holds = append(s.Holds, record.Show(src.String())...)
+	s.Held = append(s.Held, record.Show(src.String())...)
 }
 
 // assessHolds warns of the holds that are overdue.
 func (a *assessment) assessHolds() {
-	for _, h := range a.Holds {
+	for _, h := range a.Held {
 		if h.IsOverdue {
 			a.Add(triage.Held.With(h.Step), h.Repository, "%s: %s", h.Repository, h.Describe(a.now))
 		}
@@ -33,7 +33,7 @@ func (a *assessment) assessHolds() {
 
 // holdsOf describes the holds in a copy.
 func (s Status) holdsOf(c Copy, now time.Time) (texts []string) {
-	for _, h := range s.Holds {
+	for _, h := range s.Held {
 		if h.Repository == c.Where {
 			texts = append(texts, h.Describe(now))
 		}

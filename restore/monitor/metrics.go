@@ -158,7 +158,7 @@ func (m Metrics) SetStatus(storage string, s Status, v Verdict) {
 		m.set("zodbrepl_finding_timestamp_seconds", float64(max(f.Found.Unix(), 0)), "storage", storage,
 			"kind", string(f.Kind), "subject", f.Subject)
 	}
-	m.setHolds(storage, s.Holds)
+	m.setHolds(storage, s.Held)
 	if s.Live != nil {
 		m.set("zodbrepl_live_backup_running", map[bool]float64{true: 1}[*s.Live], "storage", storage)
 	}

@@ -147,7 +147,7 @@ func TestEveryMetricIsKnownEverywhere(t *testing.T) {
 	daily := int64(1)
 	s.Copies[0].Daily, s.Copies[0].FullAt = &daily, time.Now()
 	s.Copies[1].Complete, s.Copies[1].PartlyVerified, s.Copies[1].Healed = time.Now(), time.Now(), time.Now()
-	s.Findings, s.Holds = make([]monitor.RecordedFinding, 1), make([]holds.Shown, 1)
+	s.Findings, s.Held = make([]monitor.RecordedFinding, 1), make([]holds.Shown, 1)
 	h := &monitor.Health{Clients: func() node.Clients { return node.Clients{} }}
 	st := p.State()
 	h.Began(st)

@@ -82,8 +82,8 @@ type Status struct {
 	// Findings are the faults that commands have recorded. Unread has the reasons why the list may be incomplete.
 	Findings []RecordedFinding `json:"recorded_findings,omitempty"`
 	Unread   []string          `json:"record_problems,omitempty"`
-	// Holds keep expired chains in the Copies, as of the last prune of each.
-	Holds []holds.Shown `json:"holds,omitempty"`
+	// Held are the holds that keep expired chains in the Copies, as of the last prune of each.
+	Held []holds.Shown `json:"holds,omitempty"`
 
 	unread  []unreadRecord                  // the same
 	tallies map[hints.Operation]hints.Tally // of the same operations

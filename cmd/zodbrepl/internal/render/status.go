@@ -84,7 +84,7 @@ func LineRows(name string, s monitor.Status, now time.Time) []ui.Row {
 
 // holdRows show the holds, each with the ways to end it.
 func holdRows(s monitor.Status, indent string, now time.Time) (rows []ui.Row) {
-	for _, h := range s.Holds {
+	for _, h := range s.Held {
 		rows = append(rows, ui.Row{Label: indent + "hold", Text: h.Repository + ": " + h.Describe(now)})
 		for _, line := range ui.NextLines(h.Remedy) {
 			rows = append(rows, ui.Row{Label: indent + "to end it", Text: line})
