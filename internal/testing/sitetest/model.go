@@ -102,6 +102,12 @@ func (s *site) observe() {
 			}
 		}
 	}
+	for _, c := range s.claims { // no mark names an entry that was lost before a prune removed its file
+		if c.Content != nil && !c.isOver && was[c.where+c.Content.File].decoded != nil && s.isGone(c) &&
+			was[c.where+c.name].decoded == nil {
+			s.notePruned(c.where, c.name, c.name)
+		}
+	}
 	for _, c := range s.claims {
 		if c.Number == 0 {
 			s.endClaims(func(o claim) bool { return o.Epoch == c.Previous.Epoch && o.Number > c.Previous.Number })

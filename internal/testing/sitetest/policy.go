@@ -51,9 +51,17 @@ func (s *site) surplus() (ends []claim) {
 // forgetExpired ends the claims to increments that were deleted by hand, once the policy would have let them go. No
 // mark of a prune names them.
 func (s *site) forgetExpired() {
-	s.endClaims(func(c claim) bool {
-		return c.Content != nil && s.isGone(c) && time.Since(c.Created) > s.keeps(c.where)
-	})
+	for _, where := range s.stores() {
+		all, isRetained := s.increments(where), map[position]bool{}
+		for _, c := range all {
+			if all[len(all)-1].Created.Sub(c.Created) <= s.keeps(where) {
+				isRetained[c.Content.Full] = true
+			}
+		}
+		s.endClaims(func(c claim) bool {
+			return c.where == where && c.Content != nil && !isRetained[c.Content.Full] && s.isGone(c)
+		})
+	}
 }
 
 // hold is an element of "holds" in the JSON of status.
