@@ -36,7 +36,7 @@ func (p Product) History(t *testing.T, seed uint64) {
 			h.episode()
 			if p.Eventful && i == eventful {
 				other.meet(pick(other, ordinaries...))
-				other.meterDay(func() {})
+				other.meterDay(func() { other.work(false) })
 			}
 		}
 		if h.IntN(4) == 0 {
