@@ -162,7 +162,7 @@ func (o *verifyOptions) settleVerification(ctx context.Context, log *slog.Logger
 	}
 	e := o.verification(repo)
 	isOfBlobs := len(res.Chains) > 0 && (o.Blobs != "" || res.blobs.Damage != nil)
-	if err == nil && !res.Partial {
+	if err == nil && (!res.Partial || res.followed.isPartial()) { // a round of a followed copy may take months
 		e.finished(ctx, log)
 	} else if !isOfBlobs || !fault.IsUnusable(err) { // damage in a blob directory is a result
 		e.failed(ctx, log, err)

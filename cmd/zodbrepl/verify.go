@@ -32,13 +32,15 @@ func verifyCommand() *app.Command {
 directory, the repository and every target. It puts back the files that the
 repository or a target has lost, from any other copy. From a bucket or over
 SFTP it reads --max-download in one run, and the next run continues. On a
-standby it covers its own files, and the repository that it follows.
+standby it covers all its own files, and the repository or target that it
+follows, with the same limit.
 
 In a repository it decompresses every increment and checks hashes, positions,
 transactions and structure, and that no increment is missing. Then it reads
-every blob that the repository lists. With -r it verifies only that copy, and
-changes no backup. It records damage as a finding there: check is CRITICAL
-until an audit or a verify finds those files restored or pruned.
+every blob that the repository lists. With -r it verifies only that copy,
+without --max-download, and changes no backup. It records damage as a finding
+there: check is CRITICAL until an audit or a verify finds those files
+restored or pruned.
 
 With -f, verify instead compares a live Data.fs, of a master or a standby,
 with the hashes in the log, and lists the damaged ranges, transactions and
@@ -84,7 +86,7 @@ func (o *verifyOptions) Flags() []cli.Flag {
 		app.TimeFlag(&o.maxTime, "max-time", 0,
 			"start no new work after `TIME`; the next run with this option continues from there"),
 		app.TextFlag(&o.maxDownload, "max-download", "10GiB",
-			"read `SIZE` from each bucket or SFTP target of the configuration; the next run continues"),
+			"read `SIZE` from each configured bucket or SFTP target, also a followed one; the next run continues"),
 		o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
@@ -122,11 +124,12 @@ func runVerify(ctx context.Context, o *verifyOptions, out *ui.Console) error {
 	verbose := o.Verbose || ui.IsTerminal(out.Stdout)
 	checks := incrementChecks{json: out.JSON, verbose: verbose && sealed == nil} // unread data is not called good
 	defer checks.Close()
+	whole.limitFollowed(ctx, source)
 	whole.CompareEntries(ctx, whole.targets()...)
-	own := o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
+	own := o.verifyOwn(ctx, source, onlyData, whole, &checks, out)
 	for tries := 0; tries < 3 && whole.heals(ctx, own); tries++ { // an entry hides its list, and a list its blobs
 		o.Data, o.maxTime = "", 0 // only a whole round clears the finding
-		own = o.verifyOwn(ctx, source, onlyData, whole.Blobs, &checks, out)
+		own = o.verifyOwn(ctx, source, onlyData, whole, &checks, out)
 	}
 	if own.repository != nil && errors.Is(whole.putOff, fault.PutOff) {
 		own.repository = whole.putOff
@@ -170,11 +173,12 @@ type ownCheck struct {
 	data, repository error
 	isDataPartial    bool
 	blobs            verify.LiveBlobs
-	faulty           []string // files of the repository
+	faulty           []string  // files of the repository
+	followed         copyCheck // the line of a followed copy that was read in part; zero: there is none
 }
 
-// verifyOwn verifies all but the targets. blobs is the configured directory, or "".
-func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, onlyData bool, blobs string,
+// verifyOwn verifies all but the targets.
+func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, onlyData bool, whole *siteCheck,
 	checks *incrementChecks, out *ui.Console) (c ownCheck) {
 	began := time.Now()
 	data, damage := o.verifyData(ctx, source, onlyData, out)
@@ -185,7 +189,7 @@ func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, on
 		v := verify.Options{Quick: o.quick, Jobs: o.Jobs, Local: backend.Dir(o.DB.Repository.Local()), Progress: tell,
 			Record: true, Each: checks.take, Damaged: o.damaged.add, Log: out.Logger()}
 		v.MaxTime = min(o.maxTime, max(o.maxTime-time.Since(began), 1)) // each run reads something
-		v.Blobs = site.Absolute(cmp.Or(o.Blobs, blobs))                 // a next step is typed in another directory
+		v.Blobs = site.Absolute(cmp.Or(o.Blobs, whole.Blobs))           // a next step is typed in another directory
 		v.StandbyData, v.StandbyEntry = standbyOfBlobs(ctx, v.Blobs, cmp.Or(o.Data, o.DB.Configured.Data), source)
 		v.Faulty = func(name string) { c.faulty = append(c.faulty, name) }
 		if checks.blocked = map[string]bool{}; ui.IsTerminal(out.Stdout) && !out.JSON {
@@ -194,7 +198,11 @@ func (o *verifyOptions) verifyOwn(ctx context.Context, source backend.Source, on
 		if o.Blobs == "" {
 			v.Live = &c.blobs
 		}
-		c.Result, c.repository = verify.Repository(ctx, source, v)
+		if whole.followed != nil {
+			whole.verifyFollowed(ctx, v, &c)
+		} else {
+			c.Result, c.repository = verify.Repository(ctx, source, v)
+		}
 		o.settleVerification(ctx, v.Log, source, c)
 	}
 	c.OK, c.isDataPartial = c.OK && damage == nil, data.Partial

@@ -74,10 +74,11 @@ type siteCheck struct {
 	o          *verifyOptions
 	out        *ui.Console
 	budget     audit.Budget
-	maxTime    time.Duration // for all targets together
-	unknown    error         // why the targets are not known
-	unfilled   string        // the blob directory of a standby that does not have all blobs yet
-	standby    string        // the Data.fs of one
+	maxTime    time.Duration   // for all targets together
+	unknown    error           // why the targets are not known
+	unfilled   string          // the blob directory of a standby that does not have all blobs yet
+	standby    string          // the Data.fs of one
+	followed   *audit.Followed // nil unless it is too large for one run
 	began      time.Time
 	healed     int   // files of the repository
 	putOff     error // the damage of the repository, if all of it only waits for space
@@ -201,8 +202,7 @@ func (s *siteCheck) readTarget(ctx context.Context, c audit.Copy) audit.Result {
 const nextRun = "the next run continues"
 
 func (s *siteCheck) targetLine(c audit.Copy, res audit.Result) copyCheck {
-	line := copyCheck{c.Place.String(), "target", checkGood,
-		fmt.Sprintf("%s, %s read", fault.Count(res.Files, "file"), units.Bytes(res.Bytes))}
+	line := copyCheck{c.Place.String(), "target", checkGood, readNote(res)}
 	switch {
 	case s.o.quick:
 		line.Result, line.Note = checkPartial, "names and sizes only"
@@ -211,14 +211,22 @@ func (s *siteCheck) targetLine(c audit.Copy, res audit.Result) copyCheck {
 	case backend.RequireUnsealed(c.Place) != nil:
 		line.Result, line.Note = checkPartial, line.Note+"; the bytes of deltas and blobs need recovery.key"
 	}
-	if line = line.withHealed(res.Healed); errors.Is(res.Failure, fault.Busy) {
-		line.Result, line.Note = checkSkipped, "another run is examining it"
+	return line.withHealed(res.Healed).withFaults(res)
+}
+
+func readNote(res audit.Result) string {
+	return fmt.Sprintf("%s, %s read", fault.Count(res.Files, "file"), units.Bytes(res.Bytes))
+}
+
+func (c copyCheck) withFaults(res audit.Result) copyCheck {
+	if errors.Is(res.Failure, fault.Busy) {
+		c.Result, c.Note = checkSkipped, "another run is examining it"
 	} else if errors.Is(res.Failure, audit.ErrUnused) {
-		line.Result, line.Note = checkSkipped, "it has no backup yet"
+		c.Result, c.Note = checkSkipped, "it has no backup yet"
 	} else if res.Failure != nil {
-		line.Result, line.Note = checkUnexamined, fault.Line(res.Failure)
+		c.Result, c.Note = checkUnexamined, fault.Line(res.Failure)
 	}
-	return line.orFault(res.Damage)
+	return c.orFault(res.Damage)
 }
 
 func (c copyCheck) withHealed(files int) copyCheck {
@@ -249,8 +257,11 @@ func (s *siteCheck) ownLines(own ownCheck) (lines []copyCheck) {
 		lines = append(lines, line(data, "data", own.Data != nil, own.isDataPartial).orFault(own.data))
 	}
 	if dir, b := cmp.Or(s.Blobs, s.unfilled), own.blobs; dir != "" && s.o.Blobs == "" {
-		lines = append(lines, line(dir, "blobs", b.IsCompared && s.unfilled == "", own.Partial).
+		lines = append(lines, line(dir, "blobs", b.IsCompared && s.unfilled == "", own.Partial && s.followed == nil).
 			orFault(cmp.Or(b.Damage, b.Unread)))
+	}
+	if own.followed.Copy != "" {
+		return append(lines, own.followed)
 	}
 	if own.blobs.Damage != nil && own.blobs.IsOnlyFault {
 		own.repository = nil

@@ -82,7 +82,7 @@ keep:
 # scratch: /var/tmp
 # The Python of the site, with which drill also opens the databases.
 # python: /srv/zeo/bin/python
-# How much one run of verify reads from each bucket or SFTP target.
+# How much one run of verify reads from each bucket or SFTP target, also on a standby.
 # max-download: 10GiB
 
 # The log format (text or json) and the lowest level to log (debug, info, warn or error).

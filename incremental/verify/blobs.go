@@ -46,10 +46,8 @@ type blobCheck struct {
 // its hash. It adds a warning for what it lists without content, and for what it has and does not list.
 func (v *verifier) blobs(ctx context.Context) error {
 	c := blobCheck{verifier: v, incs: append(v.withBlobs, v.past.Stale...), bad: make(map[blob.ID]bool)}
-	if live, err := v.past.Journal(ctx, v.repo.Source()); err == nil {
-		c.incs = append(c.incs, live)
-	} else if !errors.Is(err, fault.Diverged) && !fault.IsDamage(err) && !errors.Is(err, backend.ErrSealed) {
-		return err // the others are no part of the history, or are reported elsewhere
+	if err := c.addJournal(ctx); err != nil {
+		return err
 	}
 	lines := int64(0)
 	for _, inc := range c.incs {
@@ -91,6 +89,16 @@ func (v *verifier) blobs(ctx context.Context) error {
 		return nil
 	}
 	return c.read(ctx)
+}
+
+// addJournal adds the journal to the increments whose blobs are checked.
+func (c *blobCheck) addJournal(ctx context.Context) error {
+	if live, err := c.past.Journal(ctx, c.repo.Source()); err == nil {
+		c.incs = append(slices.Clip(c.incs), live)
+	} else if !errors.Is(err, fault.Diverged) && !fault.IsDamage(err) && !errors.Is(err, backend.ErrSealed) {
+		return err // the others are no part of the history, or are reported elsewhere
+	}
+	return nil
 }
 
 // dropUnreadable leaves out the increments whose lists cannot be read, so that the other blobs are verified. Such a
@@ -246,6 +254,12 @@ func (c *blobCheck) read(ctx context.Context) error {
 	for id, err := range bad { // only now, as check reads what is bad
 		c.report(id, err)
 	}
+	c.reportDirectory()
+	return nil
+}
+
+// reportDirectory counts the damage that readDirectory has found as one fault.
+func (c *blobCheck) reportDirectory() {
 	if c.damaged > 0 {
 		err := fault.New(fault.Corrupt, "the blob directory %s has %s", c.Blobs,
 			fault.Count(c.damaged, "damaged or unreadable blob")).Because(c.firstErr).
@@ -258,7 +272,6 @@ func (c *blobCheck) read(ctx context.Context) error {
 		}
 		c.failBlobs(err)
 	}
-	return nil
 }
 
 // readDirectory compares the content of a blob in the blob directory with the list. It passes over a blob that the

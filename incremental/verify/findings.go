@@ -140,8 +140,7 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record, i
 		v.recordUncompared(ctx, record)
 		return
 	}
-	isMasters, isCurrent := v.isBackedUp(ctx, record), v.StandbyEntry.Compare(newest) >= 0 ||
-		v.Live != nil && v.StandbyEntry != history.Name{}
+	isMasters, isCurrent := v.isBackedUp(ctx, record), v.isStandbyCurrent(newest)
 	if isMasters {
 		v.recordBlobs(ctx, record, true)
 	}
@@ -159,6 +158,11 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record, i
 		v.Log.Warn(unrecorded, "directory", v.Blobs, "reason", "the standby may have yet to get these blobs",
 			"next", "run verify again when the standby is current")
 	}
+}
+
+// isStandbyCurrent reports whether the standby must have all blobs that were compared.
+func (v *verifier) isStandbyCurrent(newest history.Name) bool {
+	return v.StandbyEntry.Compare(newest) >= 0 || v.Live != nil && v.StandbyEntry != history.Name{}
 }
 
 // recordUncompared records that a blob list has kept the blob directory of a site from being read. The repair of the

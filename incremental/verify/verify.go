@@ -120,36 +120,48 @@ func Repository(ctx context.Context, src backend.Source, o Options) (Result, err
 	if err := refuseSealed(src, o); err != nil {
 		return Result{}, err
 	}
+	return restarting(ctx, src, o, (*attempt).run)
+}
+
+// restarting repeats a pass over the repository until no prune has made it void.
+func restarting(ctx context.Context, src backend.Source, o Options,
+	pass func(*attempt, context.Context, backend.Source, Options) (Result, error)) (Result, error) {
 	for restarts := 0; ; restarts++ {
 		a := attempt{overlap: catalog.WatchPrunes(ctx, src), live: o.Live, mayRestart: restarts < catalog.MaxRestarts}
-		res, err := a.run(ctx, src, o)
+		res, err := pass(&a, ctx, src, o)
 		if !a.isVoid(ctx, res, err) {
 			return res, err
 		}
 	}
 }
 
-// run verifies the repository once. It records nothing if the attempt is void.
-func (a *attempt) run(ctx context.Context, src backend.Source, o Options) (res Result, err error) {
+// open reads the catalog, and returns an empty result. That is zero if the repository cannot be listed.
+func (a *attempt) open(ctx context.Context, src backend.Source, o Options) (Result, *catalog.Catalog, error) {
 	if o.Live != nil {
 		*o.Live = LiveBlobs{}
 	}
-	started := time.Now()
-	res = Result{Repository: src.String(), Quick: o.Quick,
+	res := Result{Repository: src.String(), Quick: o.Quick,
 		Chains: []ChainResult{}, Problems: []string{}, Warnings: []string{},
 		Unpublished: []string{}, Stale: []history.Name{}}
 	repo, err := repository.OpenAbridged(ctx, src, catalog.Recent)
 	if repo == nil {
-		return Result{}, err
+		return Result{}, nil, err
 	} else if err != nil {
-		return res, err
+		return res, nil, err
 	}
 	a.repo = repo
 	stored, err := catalog.Of(ctx, repo)
+	return res, stored, err
+}
+
+// run verifies the repository once. It records nothing if the attempt is void.
+func (a *attempt) run(ctx context.Context, src backend.Source, o Options) (res Result, err error) {
+	started := time.Now()
+	res, stored, err := a.open(ctx, src, o)
 	if err != nil {
 		return res, err
 	}
-	chains, past := stored.Stored, stored.Past
+	repo, chains, past := stored.Repo, stored.Stored, stored.Past
 	v, completed := newVerifier(repo, past, chains, o, &res), false
 	record := v.openFindings(ctx)
 	defer func() { // damage stays known if the verification cannot be completed

@@ -60,6 +60,8 @@ type Copy struct {
 	Hint  string // the file by which alone this host knows of it; "": the settings or the command name it
 	// Policy returns its retention, or nil if that is unknown. It may be nil itself.
 	Policy func() Retains
+
+	isFollowed bool // see Followed
 }
 
 // BacksUpInto reports whether a repository is known to be this host's own, and not a copy that another one fills.
@@ -128,6 +130,11 @@ type run struct {
 	// isDonorAway: one has failed in a way that may pass, such as a directory that is not mounted.
 	isDonorAway atomic.Bool
 	overhead    atomic.Int64 // bytes of the listings, entries and blob lists that were read: see metered
+
+	// mustPause ends a survey after it has stored the memo of a chain; nil: never.
+	mustPause func(learned repository.Stamp) bool
+	// beforeDoubt is the cursor before the first file that has failed its check in Read; nil: none has.
+	beforeDoubt *string
 }
 
 func (s Site) newRun(ctx context.Context, c Copy, d auditstate.Depth) *run {

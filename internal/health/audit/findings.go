@@ -119,7 +119,12 @@ func (r *run) foundByOthers(ctx context.Context) string {
 func (r *run) recordFindings(ctx context.Context) error {
 	r.Damage = r.damage()
 	crashpoint.At(ctx, "entries noted")
-	return cmp.Or(r.unnoted, r.settleFindings(ctx), r.restateFindings(ctx))
+	err := cmp.Or(r.unnoted, r.settleFindings(ctx), r.restateFindings(ctx))
+	if err != nil && r.isFollowed {
+		r.goOnWithoutFindings(err)
+		return nil
+	}
+	return err
 }
 
 // noteChanges tells other commands what only this host's records show. The note stays while the log has any problem.
@@ -128,7 +133,7 @@ func (r *run) noteChanges(ctx context.Context, s *survey) error {
 	for _, was := range s.vanished {
 		changes = append(changes, was.Vanished())
 	}
-	if len(changes) == 0 && len(s.problems) > 0 {
+	if r.isFollowed || len(changes) == 0 && len(s.problems) > 0 {
 		return nil
 	}
 	if err := changes.Replace(ctx, r.Place, s.noted); err != nil && len(changes) > 0 {

@@ -2,6 +2,7 @@ package audit
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"path"
 	"time"
@@ -19,6 +20,8 @@ type Budget struct {
 	Bytes    int64            // of files, listings, entries and blob lists; 0: no limit
 	Until    time.Time        // zero: none
 	Progress backend.Progress // nil: none
+
+	spent int64 // of Bytes, before the run
 }
 
 // requestBytes is the least that a file counts in a Budget: a request has a price, too.
@@ -26,7 +29,7 @@ const requestBytes = 16 << 10
 
 // forFiles returns how much a run may download of the files that it checks, when all else takes so many bytes. If that
 // leaves little, the run exceeds the limit: otherwise no round would ever end.
-func (b Budget) forFiles(overhead int64) int64 { return max(b.Bytes-overhead, b.Bytes/10) }
+func (b Budget) forFiles(overhead int64) int64 { return max(b.Bytes-b.spent-overhead, b.Bytes/10) }
 
 // Read continues the round that compares the stored bytes with their hashes: the chains from the newest to the oldest,
 // and then the blobs. Without a limit it reads everything.
@@ -38,7 +41,11 @@ func (s Site) Read(ctx context.Context, c Copy, b Budget) Result {
 			*round = auditstate.Round{Began: r.now}
 		}
 		round.IsPartial = round.IsPartial || r.isSealed()
-		_, r.uncompared = r.compareEntries(ctx)
+		if c.isFollowed {
+			r.mustPause = r.pauseSurvey(b)
+		} else {
+			_, r.uncompared = r.compareEntries(ctx)
+		}
 		return r.read(ctx, b)
 	})
 }
@@ -92,7 +99,9 @@ func (s *survey) stops(ctx context.Context, after string) iter.Seq[stop] {
 // read advances the cursor only over files that are good or were judged.
 func (r *run) read(ctx context.Context, b Budget) error {
 	s, err := r.settleSuspects(ctx)
-	if err != nil {
+	if errors.Is(err, errSpent) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	// All that is read twice: verify has called CompareEntries, and a file that fails its check needs another survey.
@@ -122,6 +131,9 @@ func (r *run) read(ctx context.Context, b Budget) error {
 	}
 	reached := round.Cursor
 	unread := r.checkEach(ctx, affordable, func(f stop) {
+		if r.beforeDoubt == nil && len(r.doubts) > known {
+			r.beforeDoubt = new(reached)
+		}
 		if reached, r.Files, r.Bytes = f.position, r.Files+1, r.Bytes+r.download(s, f.File); b.Progress != nil {
 			b.Progress(r.Bytes, max(r.Bytes, total))
 		}

@@ -40,10 +40,8 @@ func (m memos) read(ctx context.Context, last history.Ref) (p part, ok bool) {
 	return p, ok
 }
 
-func (m memos) write(ctx context.Context, last history.Ref, p part) {
-	if !m.isOff {
-		_ = auditstate.Save(ctx, m.Repository, m.name(last), p)
-	}
+func (m memos) write(ctx context.Context, last history.Ref, p part) (isStored bool) {
+	return !m.isOff && auditstate.Save(ctx, m.Repository, m.name(last), p) == nil
 }
 
 // sweep removes those of the chains that are gone.

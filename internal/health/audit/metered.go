@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/repo/dirlimit"
 )
 
 // What a bucket sends for a name in a listing, and for an answer without its body. SFTP sends less.
@@ -30,6 +31,13 @@ func (m metered) Abilities() backend.Abilities { return backend.AbilitiesOf(m.So
 // List implements backend.Source.
 func (m metered) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 	entries, err := m.Source.List(ctx, dir)
+	m.bytes.Add(answerBytes + nameBytes*int64(len(entries)))
+	return entries, err
+}
+
+// ListAtLeast implements dirlimit.PartLister.
+func (m metered) ListAtLeast(ctx context.Context, p dirlimit.Part) ([]fs.DirEntry, error) {
+	entries, err := dirlimit.ListAtLeast(ctx, m.Source, p)
 	m.bytes.Add(answerBytes + nameBytes*int64(len(entries)))
 	return entries, err
 }

@@ -131,7 +131,9 @@ func (r *run) mend(ctx context.Context, s *survey, needed []heal.File) error {
 	}
 	defer lock.Close()
 	mayWrite := r.MayWrite && !s.hasOtherEnd
-	if before := r.progress; !mayWrite {
+	if before := r.progress; r.isFollowed {
+		r.hinderFollower()
+	} else if !mayWrite {
 		r.hinder(fault.New(nil, "this host has not written its newest entry"))
 	} else if r.mendLog(ctx, s); r.progress > before {
 		clear(r.verdicts)

@@ -45,9 +45,10 @@ type part struct {
 	Files []heal.File // sorted by name
 	Blobs []blob.Blob // of its deltas; sorted
 
-	chain    repository.Stamp
-	position string // ascends from the newest chain to the oldest
-	full     blobs  // there may be millions
+	chain     repository.Stamp
+	position  string // ascends from the newest chain to the oldest
+	full      blobs  // there may be millions
+	isLearned bool   // this survey has stored its memo
 }
 
 func (p part) blobs() blobs { return blob.Merge(p.full, blob.Each(p.Blobs)) }
@@ -92,6 +93,9 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		if err != nil {
 			return nil, err
 		}
+		if p.isLearned && r.mustPause != nil && r.mustPause(p.chain) {
+			return nil, errSpent
+		}
 		for _, f := range p.Files {
 			each(s, f)
 		}
@@ -102,17 +106,10 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 			s.newest.Files = slices.Concat(p.Files, s.newest.Files)
 		}
 	}
-	s.checkEnds(ctx)
-	unlike := auditstate.Change{Ref: s.recorded, Found: s.altered}
-	if s.altered != (history.Hash{}) && !slices.Contains(s.changes, unlike) {
-		s.unlike = auditstate.Changes{unlike}
-		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
-			Err: fault.New(fault.Corrupt, "the entry is not the one that this host has published")})
-	}
-	if r.IsOwn {
-		s.findLostEnd()
-	}
-	if err := r.findVanished(ctx, s); err != nil {
+	r.mustPause = nil // a later survey is for doubts, which must be resolved
+	if r.isFollowed {
+		s.adoptNotes(ctx, r.Place)
+	} else if err := r.compareWithRecords(ctx, s); err != nil {
 		return nil, err
 	}
 	s.memos.sweep(ctx)
@@ -123,6 +120,21 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 	}
 	s.problems = append(s.problems, names...)
 	return s, cmp.Or(err, s.unread())
+}
+
+// compareWithRecords finds the changed and lost entries that only the records of the master show.
+func (r *run) compareWithRecords(ctx context.Context, s *survey) error {
+	s.checkEnds(ctx)
+	unlike := auditstate.Change{Ref: s.recorded, Found: s.altered}
+	if s.altered != (history.Hash{}) && !slices.Contains(s.changes, unlike) {
+		s.unlike = auditstate.Changes{unlike}
+		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
+			Err: fault.New(fault.Corrupt, "the entry is not the one that this host has published")})
+	}
+	if r.IsOwn {
+		s.findLostEnd()
+	}
+	return r.findVanished(ctx, s)
 }
 
 // findLostEnd compares the end of the repository's log with what this host has published, or another has missed there.
@@ -233,7 +245,7 @@ func (s *survey) chain(ctx context.Context, incs []repository.Increment) (p part
 		p = s.increments(ctx, incs, first.Entry.Name)
 		isWhole := len(s.problems) == known && (isAbridged || known == 0) // else the catalog may have left some out
 		if isOld && isWhole && ctx.Err() == nil {
-			s.memos.write(ctx, last, p)
+			p.isLearned = s.memos.write(ctx, last, p)
 		}
 	}
 	if end := incs[len(incs)-1]; !s.isVouched(ctx, end) {
