@@ -141,7 +141,10 @@ func textsOf(causes []cause) (texts []string) {
 
 // areHealed reports whether there were injuries, and nothing is left of them that the jobs of the hosts cannot see.
 func (s *site) areHealed(injuries []injury) bool {
-	isLeft := func(i injury) bool { return i.noticed() == byKeyHolder || !s.holds(s.files[i.path()], i.was.plain) }
+	isLeft := func(i injury) bool {
+		f := s.files[i.path()]
+		return i.noticed() == byKeyHolder || !s.holds(f, i.was.plain) || f.Frozen
+	}
 	return len(injuries) > 0 && !slices.ContainsFunc(injuries, isLeft) && len(s.harmed(s.copies()...)) == 0
 }
 
