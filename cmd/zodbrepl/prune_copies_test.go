@@ -36,7 +36,7 @@ func TestAChainThatNoRoundHasSeenIsMissed(t *testing.T) {
 	for _, loser := range []string{"repo", "target"} {
 		t.Run(loser, func(t *testing.T) {
 			s := newOffsite(t, "directory")
-			s.configure("targets: ['WRITE']\nkeep-last: 1")
+			s.configure("targets: ['file://WRITE?keep-last=2']\nkeep-last: 1")
 			var busy []*backend.Lock
 			for _, where := range []string{site.Absolute("repo"), s.dir} {
 				lock, err := auditstate.Of{Repository: "repo", Copy: where}.Lock(t.Context(),
