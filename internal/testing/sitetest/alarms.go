@@ -43,7 +43,7 @@ func (s *site) causes() (all []cause) {
 
 // noteResult keeps the causes that only the next run of a weekly job can end: that job has left its work undone.
 func (s *site) noteResult(host, job string, code int) {
-	text := job + " on " + host + " has left its work undone"
+	text := undone(host, job)
 	delete(s.missed, text)
 	switch {
 	case job == "drill" && code != 0 && s.fullDisk != "":
@@ -54,6 +54,8 @@ func (s *site) noteResult(host, job string, code int) {
 		s.missed[text] = "has not been verified"
 	}
 }
+
+func undone(host, job string) string { return job + " on " + host + " has its work still to do" }
 
 // nameOf returns a regular expression for the way in which the product names a copy, a disk or a host.
 func (s *site) nameOf(what string) string {

@@ -246,6 +246,7 @@ func (s *site) try(rows []row) {
 			s.note("HARM: the master's hints/ is removed")
 			s.remove(s.master + repository + "hints")
 			s.hasForgotten = true
+			s.missed[undone(s.master, "verify")] = "has not been verified yet"
 		}
 		if strings.HasSuffix(r.name, "/commit") {
 			s.commit()
