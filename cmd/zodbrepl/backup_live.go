@@ -175,7 +175,7 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 func (b *backup) pruneLive(ctx context.Context) {
 	daily, log := dailyPrune{&b.Common, b.out, b.base.Repository, b.audit}, b.base.Log
 	if b.prune {
-		if err := daily.ofRepository(ctx); err != nil && ctx.Err() == nil {
+		if err := afterSuccess(ctx, daily.ofRepository(ctx, nil)); err != nil && ctx.Err() == nil {
 			log.Error("the daily prune failed", "repository", daily.repo, "err", err, "next", fault.Next(err))
 		}
 	}
@@ -184,7 +184,7 @@ func (b *backup) pruneLive(ctx context.Context) {
 		for _, where := range b.targets {
 			shipped = append(shipped, transport.TargetResult{Target: where})
 		}
-		daily.ofTargets(ctx, shipped)
+		daily.ofTargets(ctx, shipped, nil)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
@@ -24,21 +25,36 @@ import (
 // runOnce backs up, ships and prunes.
 func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, error) {
 	doc, err := b.runLocked(ctx, turn)
-	if doc.Action == "" {
-		return doc, err
+	if doc.Action != "" {
+		err = cmp.Or(err, b.out.Quietly(doc, func(w io.Writer) { doc.print(w) }))
 	}
-	err = cmp.Or(err, b.out.Quietly(doc, func(w io.Writer) { doc.print(w) }))
-
-	daily := dailyPrune{&b.Common, b.out, b.base.Repository, b.audit}
-	b.housekeeping.run(ctx, b, func() {
-		if err == nil && b.prune {
-			err = daily.ofRepository(ctx)
-		}
-		if b.pruneTargets {
-			daily.ofTargets(ctx, doc.Ship)
-		}
-	})
+	b.housekeeping.run(ctx, b, func() { err = b.pruneAfter(ctx, doc, err) })
 	return doc, err
+}
+
+// pruneAfter runs the daily prunes after a run that has ended with err, and returns the error of the command. Neither a
+// full disk nor a target that is down may stop them, or the disk would never have space again.
+func (b *backup) pruneAfter(ctx context.Context, doc backupDocument, err error) error {
+	daily := dailyPrune{&b.Common, b.out, b.base.Repository, b.audit}
+	isBackedUp := err == nil || doc.hasFailedToShip && !errors.Is(err, fault.Refused)
+	var failure error
+	if b.prune && (isBackedUp || b.Advisor().IsFull(b.DB.Repository, err)) {
+		failure = daily.ofRepository(ctx, b.awaited(doc.Ship))
+	}
+	if failure != nil && err != nil && ctx.Err() == nil {
+		b.base.Log.Error("the daily prune failed", "repository", daily.repo, "err", failure, "next", fault.Next(failure))
+	}
+	if b.pruneTargets && doc.Action != "" {
+		daily.ofTargets(ctx, doc.Ship, err)
+	}
+	return cmp.Or(err, afterSuccess(ctx, failure))
+}
+
+// awaited returns the targets that lag after a shipment, unless this command prunes them: they may keep everything.
+func (b *backup) awaited(shipped []transport.TargetResult) []site.Address {
+	return slices.DeleteFunc(slices.Clone(b.DB.Targets), func(target site.Address) bool {
+		return b.pruneTargets || hasEverything(target, shipped)
+	})
 }
 
 // runLocked does the part of a run that excludes other backups.

@@ -79,6 +79,7 @@ type pruneOptions struct {
 	ignoreDamage                       bool
 	origin                             site.Address   // of the command that the prune follows; no flag sets it
 	targets                            []site.Address // of that command
+	awaited                            []site.Address // see dailyPrune.ofRepository
 	dropNames                          []string
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }

@@ -94,7 +94,8 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 			return err
 		}
 		for _, where := range append([]site.Address{v.own}, v.targets...) {
-			if other, err := o.keepOf(where); err != nil || retainsMore(other, p.Keep) {
+			other, err := o.keepOf(where)
+			if err != nil || retainsMore(other, p.Keep) || slices.ContainsFunc(o.awaited, where.Is) {
 				v.longer = append(v.longer, where)
 			}
 		}

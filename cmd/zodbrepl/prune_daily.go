@@ -31,14 +31,23 @@ type dailyPrune struct {
 	audit *auditor.Runner // takes a due turn first, since another copy may have lost what expires here
 }
 
-// ofRepository is the daily prune of the repository after a backup.
-func (d dailyPrune) ofRepository(ctx context.Context) error {
+// ofRepository is the daily prune of the repository after a backup. awaited are the targets that hold the chains which
+// they are missing, whatever their policy is.
+func (d dailyPrune) ofRepository(ctx context.Context, awaited []site.Address) error {
 	log, own := d.out.Logger(), d.after.DB.Repository.AsPath()
-	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, false) })
-	switch {
-	case errors.Is(err, fault.Busy) || ctx.Err() != nil:
+	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, false, awaited) })
+	if errors.Is(err, fault.Busy) || ctx.Err() != nil {
 		log.Info("prune skipped: the next backup retries", "repository", d.repo, "err", err)
 		return ctx.Err()
+	}
+	return err
+}
+
+// afterSuccess returns the error of a backup that has succeeded, and whose daily prune has ended with err.
+func afterSuccess(ctx context.Context, err error) error {
+	switch {
+	case ctx.Err() != nil && err != nil:
+		return err
 	case errors.Is(err, fault.Usage): // of prune; the exit code would say that nothing was done
 		return fault.New(nil, "the backup succeeded, but prune did not run: %s", err).Keeping("nothing was removed").
 			Remedy("%s", fault.NextStep(err))
@@ -48,15 +57,22 @@ func (d dailyPrune) ofRepository(ctx context.Context) error {
 	return nil
 }
 
-// ofTargets is the daily prune of the targets that have everything. A failure is only logged: the shipment is done.
-func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetResult) {
+// hasEverything reports whether a shipment has succeeded for a target.
+func hasEverything(target site.Address, shipped []transport.TargetResult) bool {
+	return slices.ContainsFunc(shipped, func(r transport.TargetResult) bool {
+		return r.Target == target.String() && r.Error == ""
+	})
+}
+
+// ofTargets is the daily prune of the targets that have everything, or that the error of the shipment shows to be
+// full. A failure is only logged.
+func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetResult, failure error) {
 	log := d.out.Logger()
 	for _, target := range d.after.DB.Targets {
-		isDone := func(r transport.TargetResult) bool { return r.Target == target.String() && r.Error == "" }
-		if !slices.ContainsFunc(shipped, isDone) || ctx.Err() != nil {
+		if ctx.Err() != nil || !hasEverything(target, shipped) && !d.after.Advisor().IsFull(target, failure) {
 			continue
 		}
-		err := d.onceADay(ctx, target, func() error { return d.prune(ctx, target, true) })
+		err := d.onceADay(ctx, target, func() error { return d.prune(ctx, target, true, nil) })
 		switch {
 		case errors.Is(err, fault.Busy), errors.Is(err, fault.Unreachable), ctx.Err() != nil:
 			log.Info("prune of a target skipped: the next run retries", "target", target, "err", err)
@@ -73,14 +89,20 @@ func (d dailyPrune) onceADay(ctx context.Context, where site.Address, prune func
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
 // It has no time limit, because no backup waits for it: see housekeeping.
-func (d dailyPrune) prune(ctx context.Context, where site.Address, isTarget bool) error {
+func (d dailyPrune) prune(ctx context.Context, where site.Address, isTarget bool, awaited []site.Address) error {
 	o, err := pruneOptionsFor(d.after, where)
 	if err != nil {
 		return err
 	}
 	d.audit.Turn(ctx)
 	out := app.Notifying(ctx, *d.out, o, false) // the output passes the filter of the other command
-	o.targets = d.after.DB.Targets
+	o.targets, o.awaited = d.after.DB.Targets, awaited
 	o.brief, o.origin, out.Stdout, out.JSON = isTarget, d.after.DB.Repository, io.Discard, false
-	return app.WithHooks(ctx, o, out, func() (any, error) { return nil, runPrune(ctx, o, out) })
+	return app.WithHooks(ctx, o, out, func() (any, error) {
+		err := runPrune(ctx, o, out)
+		if fault.IsDamage(err) && app.RecordDamage(ctx, &o.Common, out.Logger(), err) && d.audit.Turn(ctx) {
+			err = runPrune(ctx, o, out) // the audit has healed what the prune has found
+		}
+		return nil, err
+	})
 }

@@ -204,3 +204,32 @@ func TestAChainThatEveryCopyHasLostEndsWhenItExpires(t *testing.T) {
 		})
 	}
 }
+
+func TestATargetThatIsDownStopsNoDailyPrune(t *testing.T) {
+	for line, want := range map[string]struct{ chains, holds int }{
+		"backup --full":                       {2, 0},
+		"backup --full --prune-targets=false": {5, 1}, // it may keep everything
+	} {
+		t.Run(line, func(t *testing.T) {
+			s := newNightly(t, "directory", "targets: ['WRITE']")
+			s.nights(2, 1, line)
+			require.NoError(t, os.RemoveAll(s.dir))
+			for day := range 3 {
+				s.later(time.Duration(3+day) * 24 * time.Hour)
+				s.run(1, line)
+			}
+			require.Len(t, s.chains("repo"), want.chains)
+			require.Len(t, s.holds(), want.holds)
+		})
+	}
+}
+
+func TestADailyPruneContinuesWhenTheAuditHasHealedWhatItFound(t *testing.T) {
+	s := newNightly(t, "directory", "targets: ['WRITE']")
+	s.nights(2, 1, "backup --full")
+	s.dir = "repo"
+	s.damage(s.chains("repo")[1], flipLast)
+	s.nights(1, 1, "backup --full")
+	require.Len(t, s.chains("repo"), 2)
+	s.run(0, "check")
+}

@@ -144,7 +144,7 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 	}
 	err = cmp.Or(err, out.Quietly(results, func(w io.Writer) { printShip(w, results) }))
 	if o.pruneTargets {
-		dailyPrune{&o.Common, out, repo, a}.ofTargets(ctx, results)
+		dailyPrune{&o.Common, out, repo, a}.ofTargets(ctx, results, err)
 	}
 	return results, err
 }

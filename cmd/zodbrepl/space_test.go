@@ -447,3 +447,13 @@ func TestTheMetricsIdentifyANodeByItsDataFile(t *testing.T) {
 	require.Equal(t, id, idOf("site/Data.fs"))
 	s.run(0, "backup")
 }
+
+func TestAShorterPolicyFreesAFullTarget(t *testing.T) {
+	s := newTightSite(t, 4, true)
+	s.configure("keep-last: 2\nprune: true\nprune-targets: true")
+	s.server.SetRule(sshtest.Full(0))
+	s.nextDay()
+	s.commit(100)
+	out := s.run(1, "backup")
+	require.Len(t, s.fulls(s.dir), 2, out)
+}

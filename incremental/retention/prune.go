@@ -177,7 +177,7 @@ func (p *prune) round(ctx context.Context, place backend.Place) (isNews bool, er
 	if p.held != nil {
 		p.held.Announce()
 	}
-	if err = legacy.Migrate(ctx, place, p.Log); err == nil || isFull(err) { // a prune makes room
+	if err = legacy.Migrate(ctx, place, p.Log); err == nil || fault.MayBeFull(err) { // a prune makes room
 		err = p.removal.run(ctx)
 	}
 	return true, err

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"syscall"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
@@ -194,7 +193,7 @@ func (r *removal) onlyTheirs(ctx context.Context) iter.Seq2[blob.Blob, error] {
 // run removes what find has found.
 func (r *removal) run(ctx context.Context) error {
 	err := r.mark(ctx)
-	if isFull(err) { // a name may need room for its directory; the hint only saves work
+	if fault.MayBeFull(err) { // a name may need room for its directory; the hint only saves work
 		if err = r.place.Remove(ctx, layout.HintsDir+"/"+layout.OwnHint); err == nil {
 			err = r.mark(ctx)
 		}
@@ -205,7 +204,7 @@ func (r *removal) run(ctx context.Context) error {
 	crashpoint.At(ctx, "marked")
 	data, lists := r.files()
 	unlisted := r.repo.RemoveDatLines(ctx, r.place, data)
-	if unlisted != nil && !isFull(unlisted) {
+	if unlisted != nil && !fault.MayBeFull(unlisted) {
 		return unlisted
 	}
 	jobs := 1 // one after the other: what is left of a chain without entries is still a chain
@@ -244,9 +243,6 @@ func (r *removal) run(ctx context.Context) error {
 	r.log.Info("pruned", "repository", r.place, "increments", len(r.listed), "blobs", r.blobs, "bytes", r.bytes)
 	return nil
 }
-
-// isFull reports whether a disk or a quota had no room. A prune makes some.
-func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
 
 // files returns the names of what goes, in the order in which it can go: the deltas, the newest first, then each full
 // behind its .dat.

@@ -1,6 +1,9 @@
 package fault
 
-import "errors"
+import (
+	"errors"
+	"syscall"
+)
 
 // PutOff is a kind of the error for older backups that a copy has lost, that another copy has, and that are not
 // restored yet for lack of space. It is only a warning.
@@ -26,6 +29,17 @@ func (c Command) Frees() string {
 		return args[1]
 	}
 	return c.Freed
+}
+
+// MayBeFull reports whether an error may come from a full disk or quota. An SFTP server gives no reason for a failure,
+// so there the next step shows that.
+func MayBeFull(err error) bool {
+	frees := false
+	NextStep(err).Map(func(c Command) Command {
+		frees = frees || c.Frees() != ""
+		return c
+	})
+	return frees || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // Words returns a text that takes the place of a command which cannot help.

@@ -10,12 +10,19 @@ import (
 	"zodbrepl/incremental/repository"
 )
 
-// CountToKeep returns the --keep-last that removes the fewest old chains which free as much as the newest chain takes,
-// or else all old chains that no patch needs. It returns 0 if no chain can go. It lists the files, and reads no log.
-func CountToKeep(ctx context.Context, src backend.Source) (int, error) {
+// Cut is a prune that removes the oldest chains.
+type Cut struct {
+	KeepLast int // its --keep-last
+	Chains   int // that it removes
+}
+
+// Cuts returns the prunes that free as much as the newest chain takes, without its blobs, the smallest first. If none
+// does, it returns the one that removes all old chains that no patch needs, or none. It lists the files, and reads no
+// log.
+func Cuts(ctx context.Context, src backend.Source) (enough []Cut, _ error) {
 	sizes, err := repository.Sizes(ctx, src)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	var files []repository.Increment
 	var newest int64
@@ -28,21 +35,26 @@ func CountToKeep(ctx context.Context, src backend.Source) (int, error) {
 		}
 	}
 
-	count, freed := 0, int64(0)
+	var largest []Cut
+	chains, freed := 0, int64(0)
 	for i, f := range files {
 		if f.Kind == history.Full && freed > 0 {
+			chains++
 			isPatch, err := IsPatch(ctx, src, f.File)
 			if err != nil {
-				return 0, err
+				return nil, err
 			}
 			if !isPatch {
-				count = len(files) - i
+				largest = []Cut{{KeepLast: len(files) - i, Chains: chains}}
 			}
 			if !isPatch && freed >= newest {
-				break
+				enough = append(enough, largest...)
 			}
 		}
 		freed += sizes[f.File]
 	}
-	return count, nil
+	if enough == nil {
+		return largest, nil
+	}
+	return enough, nil
 }

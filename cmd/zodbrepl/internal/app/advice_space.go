@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -11,6 +12,8 @@ import (
 	"syscall"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/sys/clock"
@@ -21,20 +24,28 @@ import (
 // withPrunes returns the next step of an error, which may be nil. If that is about space, it adds a prune for each
 // copy on a full disk, whichever function has given the error its step.
 func (a Advisor) withPrunes(step fault.Step, err error) fault.Step {
-	var full []string
+	for _, where := range a.fullCopies(err) {
+		if !slices.ContainsFunc(site.ParseAll(prunedBy(step)), site.Parse(where).Is) {
+			step = fault.Stepf("%s%s", step, fault.OrPrune(where))
+		}
+	}
+	return step
+}
+
+// fullCopies returns the copies on whose disks an error has found too little space.
+func (a Advisor) fullCopies(err error) (full []string) {
 	for _, cause := range causesOf(err) {
 		full = append(full, prunedBy(fault.NextStep(cause))...)
 		if path := unwritten(cause); path != "" {
 			full = append(full, a.copiesAt(path)...)
 		}
 	}
+	return full
+}
 
-	for _, where := range full {
-		if !slices.ContainsFunc(site.ParseAll(prunedBy(step)), site.Parse(where).Is) {
-			step = fault.Stepf("%s%s", step, fault.OrPrune(where))
-		}
-	}
-	return step
+// IsFull reports whether an error has found too little space on the disk of a copy.
+func (a Advisor) IsFull(where site.Address, err error) bool {
+	return slices.ContainsFunc(site.ParseAll(a.fullCopies(err)), where.LeadsTo)
 }
 
 // causesOf returns an error and all that it wraps or joins.
@@ -146,6 +157,7 @@ func withoutPolicy(where string) string {
 	return strings.TrimSuffix(base+"?"+strings.Join(options, "&"), "?")
 }
 
+// countToKeep returns the --keep-last that makes space for the next backups in a copy, or 0 if no chain can go.
 func (a Advisor) countToKeep(where site.Address) (int, error) {
 	if a.open == nil {
 		return 0, errors.ErrUnsupported
@@ -157,5 +169,32 @@ func (a Advisor) countToKeep(where site.Address) (int, error) {
 		return 0, err
 	}
 	defer place.Close()
-	return catalog.CountToKeep(ctx, place)
+	cuts, err := catalog.Cuts(ctx, place)
+	if err != nil || len(cuts) == 0 {
+		return 0, err
+	}
+	return withBlobs(ctx, place, cuts).KeepLast, nil
+}
+
+// withBlobs returns a cut that also makes space for new blobs: it frees twice what an old chain takes on average, with
+// the blobs that only old chains have. If that cannot be determined in time, it returns the smallest one.
+func withBlobs(ctx context.Context, place backend.Place, cuts []catalog.Cut) catalog.Cut {
+	try := func(c catalog.Cut) (retention.Result, error) {
+		return retention.Prune(ctx, place, retention.Options{Keep: retention.Keep{Last: c.KeepLast}, DryRun: true})
+	}
+	largest := cuts[len(cuts)-1]
+	all, err := try(largest)
+	if err != nil || all.Blobs == 0 {
+		return cuts[0]
+	}
+
+	wanted := 2 * all.Freed / int64(largest.Chains)
+	i, _ := slices.BinarySearchFunc(cuts[:len(cuts)-1], wanted, func(c catalog.Cut, wanted int64) int {
+		res, err := try(c)
+		if err != nil {
+			return 0
+		}
+		return cmp.Compare(res.Freed, wanted)
+	})
+	return cuts[i]
 }
