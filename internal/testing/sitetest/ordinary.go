@@ -82,10 +82,23 @@ func (h history) deleteBefore(where string, chain position, byName bool) (freed 
 			h.remove(stamp + ".dat")
 		}
 	}
+	if !byName {
+		h.deleteEpochsBefore(where, chain.Epoch)
+	}
 	h.noteHarm(where)
 	h.hasOrphans = true
 	h.scan()
 	return freed
+}
+
+// deleteEpochsBefore removes what is left of the earlier epochs of a log: the entries of handovers and promotions are
+// as old as the backups beside them.
+func (h history) deleteEpochsBefore(where string, epoch int) {
+	for path := range h.files {
+		if strings.HasPrefix(path, where+"log/") && path < where+(position{Epoch: epoch}).path() {
+			h.remove(path)
+		}
+	}
 }
 
 // beginChain leaves each copy with an old chain, which an audit has seen.
