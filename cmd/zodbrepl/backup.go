@@ -60,8 +60,8 @@ a pack also gets a patch, which such a target receives in its place. A whole
 file follows after --full-every, by default after 30 days.
 
 With --prune, the first backup of a day that succeeds or finds the disk full
-runs zodbrepl prune on the repository. --prune-targets prunes each target that
-is up to date or full; a failure there is logged, and changes no exit code.
+runs zodbrepl prune on the repository. --prune-targets prunes each target
+that is up to date or full; a failure there is only logged.
 
 With --wait-for N, backup exits with code 0 when N standbys of the repository
 and the targets have stored everything durably, and with code 6 after the

@@ -449,7 +449,13 @@ func TestTheMetricsIdentifyANodeByItsDataFile(t *testing.T) {
 }
 
 func TestAShorterPolicyFreesAFullTarget(t *testing.T) {
-	s := newTightSite(t, 4, true)
+	s := newTightSite(t, 2, true)
+	s.commit(100)
+	s.run(0, "backup") // the removal of a delta rewrites its .dat
+	for range 2 {
+		s.nextDay()
+		s.run(0, "backup --full")
+	}
 	s.configure("keep-last: 2\nprune: true\nprune-targets: true")
 	s.server.SetRule(sshtest.Full(0))
 	s.nextDay()

@@ -89,7 +89,7 @@ func Full(n int64) Rule {
 		switch {
 		case r.Op == "statvfs":
 			return Verdict{kind: fail, code: noSpace}
-		case r.Op != "write":
+		case r.Op != "write", r.Length == 0:
 			return Pass
 		}
 		left := n - (used.Add(int64(r.Length)) - int64(r.Length))
