@@ -103,8 +103,10 @@ func (s *site) observe() {
 		}
 	}
 	for _, c := range s.claims { // no mark names an entry that was lost before a prune removed its file
-		if c.Content != nil && !c.isOver && was[c.where+c.Content.File].decoded != nil && s.isGone(c) &&
-			was[c.where+c.name].decoded == nil {
+		if c.Content == nil || c.isOver || was[c.where+c.name].decoded != nil {
+			continue
+		}
+		if file := c.where + c.Content.File; was[file].decoded != nil && s.files[file].decoded == nil && s.isGone(c) {
 			s.notePruned(c.where, c.name, c.name)
 		}
 	}
