@@ -150,7 +150,7 @@ func (s *site) areHealed(injuries []injury) bool {
 	return len(injuries) > 0 && !slices.ContainsFunc(injuries, isLeft) && len(s.harmed(s.copies()...)) == 0
 }
 
-// awaitAllClear requires the alarms of healed injuries to end. Those of wrong bytes may wait for the next verification.
+// awaitAllClear requires the alarms of healed injuries to end. Those of wrong bytes may wait for the next verify.
 func (s *site) awaitAllClear(injuries []injury) {
 	hasWrongBytes := slices.ContainsFunc(injuries, func(i injury) bool { return i.noticed() == byVerify })
 	if hasWrongBytes {
