@@ -32,8 +32,8 @@ func (b *backup) runOnce(ctx context.Context, turn *fullTurn) (backupDocument, e
 	return doc, err
 }
 
-// pruneAfter runs the daily prunes after a run that has ended with err, and returns the error of the command. Neither a
-// full disk nor a target that is down may stop them, or the disk would never have space again.
+// pruneAfter runs the daily prunes after a run that has ended with err, and returns the error of the command. Neither
+// a full disk nor a target that is down may stop them, or the disk would never have space again.
 func (b *backup) pruneAfter(ctx context.Context, doc backupDocument, err error) error {
 	daily := dailyPrune{&b.Common, b.out, b.base.Repository, b.audit}
 	isBackedUp := err == nil || doc.hasFailedToShip && !errors.Is(err, fault.Refused)
@@ -42,7 +42,8 @@ func (b *backup) pruneAfter(ctx context.Context, doc backupDocument, err error) 
 		failure = daily.ofRepository(ctx, b.awaited(doc.Ship))
 	}
 	if failure != nil && err != nil && ctx.Err() == nil {
-		b.base.Log.Error("the daily prune failed", "repository", daily.repo, "err", failure, "next", fault.Next(failure))
+		b.base.Log.Error("the daily prune failed", "repository", daily.repo, "err", failure,
+			"next", fault.Next(failure))
 	}
 	if b.pruneTargets && doc.Action != "" {
 		daily.ofTargets(ctx, doc.Ship, err)

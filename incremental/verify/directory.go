@@ -15,8 +15,8 @@ import (
 )
 
 // BlobDirectory is the part of Repository that checks Options.Blobs. It reads the entries and blob lists of the newest
-// chain, and no stored data. The result is partial: its chains have no increments. Faults of the repository are neither
-// reported nor recorded, unless its log cannot be read. Findings are stored only beside Options.StandbyData.
+// chain, and no stored data. The result is partial: its chains have no increments. Faults of the repository are
+// neither reported nor recorded, unless its log cannot be read. Findings are stored only beside Options.StandbyData.
 func BlobDirectory(ctx context.Context, src backend.Source, o Options) (Result, error) {
 	return restarting(ctx, src, o, (*attempt).runOnDirectory)
 }

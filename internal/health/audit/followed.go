@@ -150,7 +150,8 @@ func (r *run) hinderFollower() {
 // goOnWithoutFindings is for a standby with read-only credentials. No finding makes the next run read a damaged file
 // again, so the round waits before that file: every run reports the damage until it is repaired or pruned.
 func (r *run) goOnWithoutFindings(cause error) {
-	r.Log.Warn("cannot update the findings, so other hosts do not see this result", "repository", r.Place, "err", cause)
+	r.Log.Warn("cannot update the findings, so other hosts do not see this result", "repository", r.Place,
+		"err", cause)
 	if r.Damage != nil && r.beforeDoubt != nil {
 		r.record.Round.Cursor, r.IsComplete = *r.beforeDoubt, false
 	}

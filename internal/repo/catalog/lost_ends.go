@@ -24,7 +24,8 @@ func (c *Catalog) LostEnds(ctx context.Context) (lost []repository.Problem) {
 			if _, err := c.Repo.Log().Read(ctx, zero); errors.Is(err, fs.ErrNotExist) {
 				lost = append(lost, repository.Problem{File: zero.Path(),
 					Err: fault.New(fault.Gap, "missing: no standby can begin to follow this log").
-						Remedy("%s\notherwise back up into a new repository", fault.FromCopy(src.String()))})
+						Remedy("%s\notherwise back up into a new repository, with new targets",
+							fault.FromCopy(src.String()))})
 			}
 		}
 	}

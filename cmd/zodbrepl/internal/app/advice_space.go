@@ -25,27 +25,28 @@ import (
 // copy on a full disk, whichever function has given the error its step.
 func (a Advisor) withPrunes(step fault.Step, err error) fault.Step {
 	for _, where := range a.fullCopies(err) {
-		if !slices.ContainsFunc(site.ParseAll(prunedBy(step)), site.Parse(where).Is) {
-			step = fault.Stepf("%s%s", step, fault.OrPrune(where))
+		if !slices.ContainsFunc(site.ParseAll(prunedBy(step)), where.Is) {
+			step = fault.Stepf("%s%s", step, fault.OrPrune(where.String()))
 		}
 	}
 	return step
 }
 
 // fullCopies returns the copies on whose disks an error has found too little space.
-func (a Advisor) fullCopies(err error) (full []string) {
+func (a Advisor) fullCopies(err error) []site.Address {
+	var full []string
 	for _, cause := range causesOf(err) {
 		full = append(full, prunedBy(fault.NextStep(cause))...)
 		if path := unwritten(cause); path != "" {
 			full = append(full, a.copiesAt(path)...)
 		}
 	}
-	return full
+	return site.ParseAll(full)
 }
 
 // IsFull reports whether an error has found too little space on the disk of a copy.
 func (a Advisor) IsFull(where site.Address, err error) bool {
-	return slices.ContainsFunc(site.ParseAll(a.fullCopies(err)), where.LeadsTo)
+	return slices.ContainsFunc(a.fullCopies(err), where.LeadsTo)
 }
 
 // causesOf returns an error and all that it wraps or joins.
