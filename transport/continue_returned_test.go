@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
 )
 
@@ -32,6 +33,10 @@ func TestARepositoryLeavesAndReturnsAcrossPacks(t *testing.T) {
 		m.pack()
 		require.NoError(m.t, os.Remove(m.g.Path()+".old"))
 		require.NoError(m.t, errors.Join(os.Rename(repo, shelf+"/below"), os.Rename(shelf+"/disk", repo)))
+		_, err := Ship(m.t.Context(), m.to(target))
+		require.ErrorIs(m.t, err, fault.Diverged)
+		require.ErrorContains(m.t, err, "has been away")
+		require.Regexp(m.t, "^[^\n]*: zodbrepl backup$", fault.Next(err))
 		run()
 
 		// Only Data.fs.old shows that this is the same database.

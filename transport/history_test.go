@@ -550,6 +550,28 @@ func TestStandbyStatusesAreRead(t *testing.T) {
 	require.Contains(t, out, "remove standby/"+foreign.Node+" from the target")
 }
 
+// The standby's clock is ahead, and retention has removed the entry that it needs next.
+func TestAPruneDoesNotEndTheLagOfAStandby(t *testing.T) {
+	m, dir := newMaster(t), t.TempDir()
+	m.now = time.Now().Add(-2 * time.Hour)
+	for range 4 {
+		m.backup()
+		m.ship(dir)
+	}
+	all := m.increments()
+	standby := someStatus()
+	standby.Boundary, standby.Lineage, standby.Applied = all[0].Boundary(), all[0].Entry.Lineage, time.Now()
+	require.NoError(t, repository.WriteStandbyStatus(t.Context(), backend.Dir(dir), standby))
+	require.NoError(t, os.Remove(m.repo.Path(all[1].Entry.Name.Path())))
+
+	log, said := logged()
+	o := m.to(dir)
+	o.Log, o.Statuses = log, true
+	_, err := Ship(t.Context(), o)
+	require.NoError(t, err)
+	require.Contains(t, said.String(), "a standby lags")
+}
+
 func TestStandbyStatusesAreReadFromTimeToTime(t *testing.T) {
 	m, dir := newMaster(t), t.TempDir()
 	m.backup()

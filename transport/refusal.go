@@ -25,6 +25,9 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 			"target %s", s.target, s.Repository).Keeping("nothing was written there").
 			Remedy("swap -r and --target: %s", fault.Run("ship", "-r", s.where, "--target", s.Repository))
 	}
+	if err := s.away(ctx, v); err != nil {
+		return true, err
+	}
 	switch v.Rule {
 	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
 		v.Err = s.fork(ctx)
@@ -47,6 +50,14 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 		s.Log.Info(v.Text(), "target", s.where)
 	}
 	return true, err
+}
+
+// away is auditstate.Used.Away for this shipment.
+func (s *shipment) away(ctx context.Context, v history.Verdict) error {
+	if s.data == "" {
+		return nil
+	}
+	return auditstate.Used{Data: s.data}.Away(ctx, v, s.Repository, s.from.Line().At, s.log)
 }
 
 // isSwapped reports whether the source gets its shipments from the target, and has nothing that the target lacks.

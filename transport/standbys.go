@@ -31,7 +31,8 @@ type Lag struct {
 	Data       string `json:"data"`
 	Increments int    `json:"behind_count"`
 	// Since is when the oldest of them was made. If the clock was ahead then, it is when the first was made of those
-	// after it whose time can be right; zero: there is none yet.
+	// after it whose time can be right; zero: there is none yet. If retention has removed the oldest, it is the time of
+	// the standby's last transaction.
 	Since time.Time `json:"behind_since,omitzero"`
 }
 
@@ -190,6 +191,9 @@ func (c standbyCheck) lag(ctx context.Context, a repository.StandbyStatus) (Lag,
 			switch {
 			case errors.Is(err, fs.ErrNotExist): // retention has removed it
 				l.Since = a.Applied
+				if committed := a.LastTID.Time(); a.LastTID != 0 && committed.Before(time.Now()) {
+					l.Since = committed // by the master's clock, as in check
+				}
 			case err != nil:
 				return l, err
 			case !r.Created.After(time.Now()):

@@ -215,7 +215,7 @@ func (l LeftJournals) refusal(p backend.Place, lost filestorage.TID) error {
 	without := fault.Text("ship to a new, empty target")
 	if backend.AbilitiesOf(p).Has(backend.CanRename) {
 		without = fault.Stepf("quarantine the target's contents and ship everything again: %s",
-			fault.Run("ship", "-r", l.Repository, "--anew", "--target", p))
+			fault.Run("ship", "-r", l.Repository, "--all", "--anew", "--target", p))
 	}
 	return fault.New(ErrWentBack, "%s is missing transaction %s (%s), which a live backup has copied to %s",
 		l.Repository, lost, fault.Time(lost.Time()), p).Keeping("the journal and the increments are unchanged").

@@ -39,7 +39,7 @@ func CheckUnlogged(ctx context.Context, repo backend.Source, target string, entr
 				"repozo or of another database", e.Name()).Keeping("nothing was sent there").
 				Remedy("to keep these files where they are, ship to an empty directory\n"+
 					"to replace them, quarantine the contents of the target and ship everything again: %s",
-					fault.Run("ship", "-r", repo, "--anew", "--target", target))
+					fault.Run("ship", "-r", repo, "--all", "--anew", "--target", target))
 		}
 	}
 	return nil

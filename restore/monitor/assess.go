@@ -147,8 +147,13 @@ func (a *assessment) assessMaster() {
 	if len(a.Copies) == 0 && a.Condition.Name != node.ConditionFailed { // else no copy was read
 		a.Add(triage.NoCopy, "", "no copy of %s is known", cmp.Or(a.Data, "the database"))
 	}
+	if c := a.away; c.Name != "" { // it is the cause of the repository's lag
+		a.Add(triage.Failure.With(c.step), a.Copies[0].Where, "%s", c.Message).Cause = c.Message
+	}
 	for _, c := range a.Copies {
-		a.assessProblem(c)
+		if isReported := a.away.Name != "" && c.Problem == a.away.Message; !isReported {
+			a.assessProblem(c)
+		}
 		if c.reports != "" {
 			a.Add(triage.StandbyUnfit, c.Where, "%s is current, but reports a problem: %s", c.Where, c.reports)
 		}
@@ -189,6 +194,9 @@ func (a *assessment) assessProblem(c Copy) {
 // assessLag judges how long a copy of a master has been missing transactions.
 func (a *assessment) assessLag(c Copy) {
 	kind, limit := triage.BackupLag, a.limits.Age
+	if a.away.Name != "" {
+		kind = kind.With(a.away.step)
+	}
 	if a.Condition.Name == node.ConditionSuperseded { // no backup would be accepted
 		kind = kind.With(fault.Text("rejoin saves these transactions; a former master makes no backups"))
 	}
@@ -201,7 +209,7 @@ func (a *assessment) assessLag(c Copy) {
 		}
 	}
 	if c.isCounted() {
-		a.assessAge(kind, c.Where, c.Where, c.Since, limit,
+		a.assessAge(kind, c.Where, c.Where, c.lagsSince(a.now, limit), limit,
 			fmt.Sprintf("%s has been missing %s", c.Where, fault.Count(c.Missing, "transaction")))
 	}
 }

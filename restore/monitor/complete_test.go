@@ -61,7 +61,7 @@ func TestTheFindingsOfAMasterCarryTheirCommands(t *testing.T) {
 	require.NoError(t, os.RemoveAll(string(p.Shipped)))
 	require.NoError(t, os.Mkdir(string(p.Shipped), 0o755))
 	_, v := checkMaster(t, p, 0)
-	require.Contains(t, completed(v), "fill it: zodbrepl ship --target "+p.Shipped.String()+" --storage main")
+	require.Contains(t, completed(v), "fill it: zodbrepl ship --all --target "+p.Shipped.String()+" --storage main")
 }
 
 func TestARecordedConditionGetsItsCommandsFromItsName(t *testing.T) {

@@ -73,6 +73,8 @@ type Copy struct {
 	// as backed up: the journal is not verified.
 	journaled filestorage.TID
 	names     int                 // in its directory; 0: it was not listed
+	isPacked  bool                // a pack has passed the first missing transaction, and may have removed earlier ones
+	earliest  time.Time           // at which those were committed; zero: a log has them, or there are none
 	hasDamage bool                // its newest full backup was made of a damaged Data.fs
 	apart     bool                // it has a transaction that Data.fs lacks, and no pack explains it
 	lost      filestorage.TID     // its last transaction, if Data.fs was rolled back to before that
@@ -170,7 +172,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			len(repo.Epochs) == 0: // it was lost, or is not readable now, and tells nothing
 			_, sight, refusal = s.judgeLog(ctx, p.Source, st, true)
 		default:
-			sight, refusal = s.judgeTarget(ctx, places[0].Source, repo, p.Source, st)
+			sight, refusal = s.judgeTarget(ctx, places[0], repo, p.Source, st)
 		}
 		if s.Condition.Next == "" && concernsMaster(refusal.Name, i == 0) {
 			s.replace(refusal)
@@ -225,9 +227,9 @@ func (s *Status) addCopy(ctx context.Context, c Copy, p Place, isOwn bool, host 
 }
 
 // judgeTarget finds out whether a target can continue with what the repository has.
-func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own history.Sight,
+func (s *Status) judgeTarget(ctx context.Context, p Place, own history.Sight,
 	target backend.Source, st node.State) (history.Sight, condition) {
-	log, line := repository.ReadLog(target), own.Line()
+	repo, log, line := p.Source, repository.ReadLog(target), own.Line()
 	v := history.View{Log: log.Sight(ctx, line, history.Hint{}), Node: history.Node{Lineage: own.Lineage,
 		Role: history.Master, Line: line}}
 	if len(v.Log.Epochs) > 0 {
@@ -253,6 +255,10 @@ func (s *Status) judgeTarget(ctx context.Context, repo backend.Source, own histo
 	}
 	if err := auditstate.ChangeBehind(ctx, d, target, repo); err != nil {
 		return v.Log, conditionOf(err)
+	}
+	if err := (auditstate.Used{Data: s.Data}).Away(ctx, d, backend.Dir(p.Local), line.At, log); err != nil {
+		s.away = conditionOf(err)
+		return v.Log, s.away
 	}
 	return v.Log, s.explain(ctx, target, log, d, st)
 }
@@ -335,7 +341,7 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 		s.explainEmptied(c, places)
 	} else {
 		c.setUnlogged(noBackupYet, fault.Stepf("if the target should have backups, check its path and its mount\n"+
-			"if the target is new, fill it: %s", fault.Run("ship", "--target", c.Where)))
+			"if the target is new, fill it: %s", fault.Run("ship", "--all", "--target", c.Where)))
 		var entries []fs.DirEntry
 		if entries, err = places[i].Source.List(ctx, ""); err == nil {
 			err = repository.CheckUnlogged(ctx, own, c.Where, entries)

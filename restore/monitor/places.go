@@ -40,6 +40,7 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 	s.LastTime = s.Newest.LastTID.Time()
 	if slices.ContainsFunc(s.Copies, func(c Copy) bool { return c.LastTID < s.Newest.LastTID }) {
 		s.countEntries(ctx, repository.ReadLog(places[0].Source))
+		s.dateRemoved(ctx, places)
 	}
 	return ctx.Err()
 }

@@ -95,6 +95,7 @@ type Status struct {
 	blobs   string    // StatusOptions.Blobs
 	found   condition // Condition, unless that is the recorded one
 	rival   condition // reports the first of the Others
+	away    condition // the repository has been away, and the targets are ahead of it
 
 	isDrillOver  bool // Drill has failed at files that are restored or pruned since
 	wantsPatches bool
@@ -277,7 +278,11 @@ func (s *Status) readMaster(ctx context.Context, f *filestorage.File, o StatusOp
 	if err := s.countMissing(f, last, asked.TID); err != nil {
 		return err
 	}
-	return s.dateMissing(ctx, o.Places)
+	if err := s.dateMissing(ctx, o.Places); err != nil {
+		return err
+	}
+	s.dateRemoved(ctx, o.Places)
+	return ctx.Err()
 }
 
 // compare sets the condition to diverged unless Data.fs agrees with the state. unreadable is the error of opening it,

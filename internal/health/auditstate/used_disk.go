@@ -2,11 +2,15 @@ package auditstate
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"maps"
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/diskspace"
 )
 
@@ -53,6 +57,26 @@ func (u Used) NoteDisk(repo backend.Dir, next history.Name) {
 
 // FirstOfLastDisk returns the entry of NoteDisk, or zero. A repository that ends before it has been away.
 func (u Used) FirstOfLastDisk(repo backend.Dir) history.Name { return u.disk(repo).First }
+
+// Away returns the refusal of a target that is ahead only because the repository has been away, and otherwise nil.
+// The next backup continues the target's log. v is the verdict on a shipment, and head the repository's last entry.
+func (u Used) Away(ctx context.Context, v history.Verdict, repo backend.Dir, head history.Ref,
+	target *history.Log) error {
+	if v.Rule != history.WentBack {
+		return nil
+	}
+	first := u.FirstOfLastDisk(repo)
+	if head.Epoch != first.Epoch || head.Compare(first) >= 0 || hints.Own(ctx, repo).Log.Head.Compare(first) >= 0 {
+		return nil
+	}
+	there, err := target.Read(ctx, head.Name)
+	if isShared := err == nil && there.Ref() == head; !isShared && !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return fault.New(fault.Diverged, "the repository %s has been away, and is missing the backups of that time", repo).
+		Keeping("nothing was sent").
+		Remedy("back up, which continues the history that the targets hold: %s", fault.Run("backup"))
+}
 
 // NoteEmptied is Of.NoteEmptied for the repository.
 func (u Used) NoteEmptied(ctx context.Context, repo backend.Dir) error {
