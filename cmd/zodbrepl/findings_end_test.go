@@ -125,6 +125,19 @@ func TestADrillThatHasMetALostFileIsOverWhenTheFileIsBack(t *testing.T) {
 	}
 }
 
+func TestADrillThatHasMetADamagedLogIsOverWhenTheEntryIsHealed(t *testing.T) {
+	s := newOffsite(t, "directory")
+	s.configure("targets: ['WRITE']\nmax-age: 30d")
+	s.run(0, "backup")
+	s.damage(`/log/00001-0000000000$`, func(b []byte) []byte { return b[:len(b)/2] })
+	s.fails("drill -r WRITE --scratch out")
+	s.fails("check")
+
+	s.later(24 * time.Hour)
+	s.run(0, "backup")
+	s.run(0, "check")
+}
+
 func TestAVerificationThatCouldNotReachATargetIsOverWithItsNextAudit(t *testing.T) {
 	for name, hasMountPoint := range map[string]bool{"no directory": false, "an empty mount point": true} {
 		t.Run(name, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 )
 
@@ -103,7 +104,8 @@ func (l *Log) fetchOnce(ctx context.Context, name Name) (Record, error) {
 	}
 	e, err := Decode(name, b)
 	if err != nil {
-		return Record{}, fault.New(nil, "%s", l.place).Because(err).Remedy("%s", fault.InRepository(err, l.String()))
+		err = fault.New(nil, "%s", l.place).Because(err).Remedy("%s", fault.InRepository(err, l.String()))
+		return Record{}, extent.MarkFile(err, name.Path())
 	}
 	return Record{e, HashOf(b), b}, nil
 }

@@ -7,8 +7,10 @@ import (
 	"io/fs"
 	"slices"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/repo/legacy"
 )
 
@@ -116,6 +118,9 @@ func (r *Repository) begin(ctx context.Context) (err error) {
 	}
 	r.addOverlooked(ctx, &p.Listing)
 	if err := r.findTimeline(ctx, p); err != nil {
+		if _, namesAnEntry := extent.In(err); namesAnEntry {
+			return backend.Damaged(r.src.String(), err)
+		}
 		return err
 	}
 	if err = r.checkPruned(ctx, p); err == nil {
