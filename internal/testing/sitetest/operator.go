@@ -34,6 +34,12 @@ func (s *site) followSteps(injuries ...injury) {
 			s.fail("silence: without harm, check on %s reports %s", host, firstLine(problem))
 		}
 		step := firstStep.FindString(problem)
+		// A prune keeps the chains that may help a damaged standby, so the operator turns to it if a step is in vain.
+		if seen[step] == maxRepeats-1 && host == s.master && strings.Contains(problem, "on the standby") {
+			if ofStandby := s.checkStandby(); ofStandby != "" {
+				host, problem, step = s.standby, ofStandby, firstStep.FindString(ofStandby)
+			}
+		}
 		if seen[step]++; seen[step] > maxRepeats || steps == maxSteps {
 			s.fail("steps: they do not end %s", firstLine(problem))
 		}
@@ -47,8 +53,8 @@ func (s *site) followSteps(injuries ...injury) {
 // check returns a host on which check is not OK, or "". The master refers to the standby for that host's problems.
 func (s *site) check() (host, printed string) {
 	code, ofMaster := s.run(s.master, "check")
-	if s.isUp(s.standby) && (code == 0 || strings.Contains(firstStep.FindString(ofMaster), "on the standby")) {
-		if code, printed := s.run(s.standby, "check"); code != 0 {
+	if code == 0 || strings.Contains(firstStep.FindString(ofMaster), "on the standby") {
+		if printed := s.checkStandby(); printed != "" {
 			return s.standby, printed
 		}
 	}
@@ -56,6 +62,17 @@ func (s *site) check() (host, printed string) {
 		return s.master, ofMaster
 	}
 	return "", ""
+}
+
+// checkStandby returns the output of check on the standby, or "" if that is OK or the host is down.
+func (s *site) checkStandby() string {
+	if !s.isUp(s.standby) {
+		return ""
+	}
+	if code, printed := s.run(s.standby, "check"); code != 0 {
+		return printed
+	}
+	return ""
 }
 
 var (
