@@ -489,6 +489,27 @@ func TestOnlyAChainThatThePolicyRetainsHasVanished(t *testing.T) {
 	}
 }
 
+// keep-within counts the longest pause as the second longest. The time that a missing chain has covered is neither.
+func TestTheTimeOfAVanishedChainIsNoPause(t *testing.T) {
+	s := newDiskSite(t, "directory", fortnight)
+	s.after(0, "backup")
+	for range 4 {
+		s.after(4, "backup")
+	}
+	chain := s.stored(`/log/00001-0*[1-5]$|fsz$|\.(blobs|dat)$`)
+	s.after(1, "backup --full")
+	s.after(25, "backup --full")
+	s.run(0, "prune")
+	all := s.fulls(s.dir)
+	require.Len(t, all, 3)
+
+	for _, name := range chain {
+		require.NoError(t, os.Remove(name))
+	}
+	s.after(1, "backup")
+	require.Equal(t, all, s.fulls(s.dir))
+}
+
 func TestATargetThatIsReplacedLeavesNoAlarm(t *testing.T) {
 	s := newDiskSite(t, "directory", fortnight)
 	s.after(0, "backup")

@@ -48,12 +48,12 @@ func (r *run) recoveryPoints(ctx context.Context, repo *repository.Repository) (
 // the known ones; they are taken to reach until the next chain began.
 func (p recoveryPoints) hasExpired(chain repository.Stamp, hasUnknownEnd bool) bool {
 	isNamed := func(n repository.NamedMoment) bool { return n.Chain == chain || n.Chain == "" }
-	later := slices.DeleteFunc(slices.Clone(p.chains), func(s repository.Stamp) bool { return s <= chain })
-	if len(later) == 0 || slices.ContainsFunc(p.names, isNamed) {
+	until, hasEnded := p.endOf(chain)
+	if !hasEnded || slices.ContainsFunc(p.names, isNamed) {
 		return false
 	}
 
-	from, until := chain.Time(), slices.Min(later).Time()
+	from := chain.Time()
 	times := []time.Time{from}
 	if hasUnknownEnd {
 		times = append(times, until.Add(-time.Second))
@@ -84,11 +84,41 @@ func (r *run) expired(ctx context.Context, s *survey, missing []auditstate.Reach
 	for _, was := range missing {
 		p.points, p.chains = append(p.points, was.Stamp), append(p.chains, was.Stamp)
 	}
+	// The times of their deltas are unknown, and pauses change what a policy selects. So both extremes must agree.
+	busy := p.withDailyDeltas(missing)
 	for _, was := range missing {
-		isOnlyFull := was.Last.Name == was.Chain && was.Chain != history.Name{}
-		if p.hasExpired(was.Stamp, !isOnlyFull) {
+		if p.hasExpired(was.Stamp, hasDeltas(was)) && busy.hasExpired(was.Stamp, hasDeltas(was)) {
 			expired = append(expired, was)
 		}
 	}
 	return expired
+}
+
+func hasDeltas(was auditstate.Reach) bool {
+	return was.Last.Name != was.Chain || was.Chain == history.Name{}
+}
+
+// withDailyDeltas adds a point for each day of those of the missing chains that had deltas.
+func (p recoveryPoints) withDailyDeltas(missing []auditstate.Reach) recoveryPoints {
+	const day = 24 * time.Hour
+	p.points = slices.Clone(p.points)
+	for _, was := range missing {
+		until, hasEnded := p.endOf(was.Stamp)
+		if !hasEnded || !hasDeltas(was) {
+			continue
+		}
+		for at := was.Stamp.Time().Add(day); at.Before(until); at = at.Add(day) {
+			p.points = append(p.points, repository.StampAt(at))
+		}
+	}
+	return p
+}
+
+// endOf returns when the chain after one began.
+func (p recoveryPoints) endOf(chain repository.Stamp) (_ time.Time, hasEnded bool) {
+	later := slices.DeleteFunc(slices.Clone(p.chains), func(s repository.Stamp) bool { return s <= chain })
+	if len(later) == 0 {
+		return time.Time{}, false
+	}
+	return slices.Min(later).Time(), true
 }
