@@ -2,6 +2,7 @@ package sitetest
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,6 +28,7 @@ func (s *site) budget(was map[string]file) int64 {
 type meter struct {
 	bytes int64
 	keys  map[string]bool // of the objects that were read
+	locks map[string]bool // the keys of those whose locks were extended
 }
 
 // start counts the downloads of a command, until stop is called.
@@ -35,6 +37,9 @@ func (m *meter) start(c *s3test.Contents) (stop func(*s3test.Contents)) {
 	c.Intercept = func(r *s3test.Request) s3test.Fault {
 		if r.Method == http.MethodGet && !r.Query.Has("retention") {
 			m.keys[r.Key] = true
+		}
+		if r.Method == http.MethodPut && r.Query.Has("retention") {
+			m.locks[r.Key] = true
 		}
 		if policy == nil {
 			return s3test.Fault{}
@@ -46,7 +51,7 @@ func (m *meter) start(c *s3test.Contents) (stop func(*s3test.Contents)) {
 
 // measure returns the downloads of all commands but verify during some events.
 func (s *site) measure(during func()) meter {
-	s.meter = &meter{keys: map[string]bool{}}
+	s.meter = &meter{keys: map[string]bool{}, locks: map[string]bool{}}
 	defer func() { s.meter = nil }()
 	during()
 	return *s.meter
@@ -89,14 +94,22 @@ func (s *site) meterDay(work func()) {
 }
 
 // requireReadOnce fails if the blob list of an old chain was downloaded. On a small site, that fits into the budget.
+// Only the extension of locks may read one: that of a base of the newest chain, if the repository has pruned it.
 func (s *site) requireReadOnce(m meter, began time.Time) {
 	all := s.increments(bucket)
 	newest := s.newestChain(bucket)
 	for i := len(all) - 1; all[i].Created.After(began) && i > 0; i-- {
 		newest = all[i-1].Content.Full // that of the morning
 	}
+	stack, _ := s.stack(s.claims[bucket+newest.path()])
 	for _, c := range all {
-		if list := bucket + c.Content.Blobs.File; c.Content.Full.path() < newest.path() && m.keys[list] {
+		list := bucket + c.Content.Blobs.File
+		isBase := slices.ContainsFunc(stack, func(b claim) bool { return b.Content.Full == c.Content.Full })
+		_, isLocal := s.files[s.master+repository+c.Content.Blobs.File]
+		if isBase && m.locks[list] && !isLocal {
+			continue
+		}
+		if c.Content.Full.path() < newest.path() && m.keys[list] {
 			s.fail("traffic: %s of an old chain is downloaded again", list)
 		}
 	}
