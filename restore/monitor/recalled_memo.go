@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
@@ -134,21 +135,16 @@ func (r *recalled) readMemo(ctx context.Context) (m memo, ok bool) {
 func (s Status) copyOf(r *recalled) (c Copy, ok bool) {
 	where := r.String()
 	i := slices.IndexFunc(s.Copies, func(c Copy) bool { return c.Where == where })
-	if i < 0 || r.isUnsure || hasFinding(r.memo.Lists[findingsDir]) ||
-		slices.ContainsFunc(s.unread, func(u unreadRecord) bool { return u.where == where }) {
+	if i < 0 || r.isUnsure || slices.ContainsFunc(s.unread, func(u unreadRecord) bool { return u.where == where }) {
 		return c, false
 	}
 	c = s.Copies[i]
 	return c, c.Problem == "" && c.isCounted() && !c.lock.hasFault() && (!c.followed || s.Follows())
 }
 
-// hasFinding reports whether the names in findings/ show a fault of the bucket. Where an account may not delete, the
-// reports about other copies stay for ever, and so do cleared findings with their marks.
-func hasFinding(names []string) bool {
-	return slices.ContainsFunc(names, func(name string) bool {
-		isCleared := path.Ext(name) == clearedExt || slices.Contains(names, name+clearedExt)
-		return !isCleared && path.Ext(name) != ".damage" && name != path.Base(holds.File)
-	})
+func mayHaveFinding(ctx context.Context, r *recalled) bool {
+	record := finding.Open(ctx, "", r)
+	return record.Err() != nil || len(record.All()) > 0
 }
 
 // remember stores the memo of a thorough reading, or removes the last one.
@@ -159,7 +155,7 @@ func (s Status) remember(ctx context.Context, r *recalled) {
 
 func (s Status) memoOf(ctx context.Context, r *recalled) (encoded []byte, ok bool) {
 	c, ok := s.copyOf(r)
-	if !ok {
+	if !ok || mayHaveFinding(ctx, r) {
 		return nil, false
 	}
 	newest, err := repository.ReadLog(r).Read(ctx, c.newest.Entry.Name)
@@ -172,7 +168,13 @@ func (s Status) memoOf(ctx context.Context, r *recalled) (encoded []byte, ok boo
 	if !c.followed && c.journaled == 0 { // only a live backup of this master would write one
 		m.Lists[journal.Dir] = []string{}
 	}
-	maps.DeleteFunc(m.Files, func(name string, _ []byte) bool { return path.Dir(name) == standbyDir })
+	// Where an account may not delete, the remains of ended findings stay for ever.
+	m.Lists[findingsDir] = slices.DeleteFunc(m.Lists[findingsDir], func(name string) bool {
+		return name != path.Base(holds.File)
+	})
+	maps.DeleteFunc(m.Files, func(name string, _ []byte) bool {
+		return path.Dir(name) == standbyDir || path.Dir(name) == findingsDir
+	})
 	encoded, err = json.Marshal(m)
 	return encoded, err == nil
 }

@@ -113,6 +113,22 @@ func TestASteadyCheckOfABucketMakesThreeRequests(t *testing.T) {
 	}
 }
 
+// An account that may not delete cannot remove these.
+func TestTheRemainsOfEndedFindingsCostNoRequests(t *testing.T) {
+	p := newBucketPair(t, true)
+	for name, content := range map[string]string{
+		"damaged-repository.1.0123456789abcdef.json":         "{}",
+		"damaged-repository.1.0123456789abcdef.json.cleared": "cleared\n",
+		"unfinished-comparison.3.any.begun":                  "",
+		"entries.faulty":                                     `{"format": 1, "entries": null}`,
+		"source.damage":                                      `{"format": 1}`,
+	} {
+		require.NoError(t, backend.WriteFile(t.Context(), p.open(p.to), "findings/"+name, []byte(content)))
+	}
+	require.Empty(t, p.master().Findings)
+	p.requireBrief(p.master(), 2)
+}
+
 func TestASteadyCheckOfABucketNotices(t *testing.T) {
 	steady := func(t *testing.T) bucketPair {
 		p := newBucketPair(t, true)
