@@ -32,6 +32,9 @@ func (d Dir) Put(ctx context.Context, name string, content io.ReaderAt, size int
 	}
 	defer dir.close()
 	temp := path.Base(name) + durable.TempSuffix
+	if staged, ok := content.(*durable.Staged); ok && dir.unlink(temp) == nil && staged.Link(dir.dir, temp) {
+		return size, d.ExplainWrite(dir.adopt(ctx, temp))
+	}
 	f, err := dir.make(temp, 0)
 	if err != nil {
 		return 0, d.ExplainWrite(err)
@@ -88,6 +91,15 @@ func (d Dir) Put(ctx context.Context, name string, content io.ReaderAt, size int
 		return sent, fmt.Errorf("%s: %d bytes arrived, should be %d", d.temp(name), fi.Size(), size)
 	}
 	return sent, nil
+}
+
+// adopt gives a complete file the rights of those that Put writes, durably.
+func (f *folder) adopt(ctx context.Context, name string) error {
+	file, err := f.make(name, 0)
+	if err != nil {
+		return err
+	}
+	return syncAndClose(ctx, file)
 }
 
 // CreateTemp creates the empty temporary file of name, for content that is not known in advance as that of Put is.

@@ -374,8 +374,7 @@ func (p *put) link(source *os.File, name string) bool {
 	if fi.Mode()&mode != mode && p.layout != Store {
 		return false
 	}
-	self := fmt.Sprintf("/proc/self/fd/%d", source.Fd())
-	if unix.Linkat(unix.AT_FDCWD, self, int(p.temp.Fd()), name, unix.AT_SYMLINK_FOLLOW) != nil {
+	if durable.LinkOpen(source, p.temp, name) != nil {
 		return false
 	}
 	if fi.Mode()&mode == mode || source.Chmod(fi.Mode().Perm()|mode) == nil {

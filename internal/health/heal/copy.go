@@ -20,25 +20,58 @@ import (
 	"zodbrepl/internal/sys/durable"
 )
 
-// copy puts the file of From under a temporary name, checks it there, and renames it into place. Where the
-// temporary file cannot be read, it checks the bytes that were sent; the caller reads what is stored.
+// copy replaces a file by f, which is that of From.
 func (r *Run) copy(ctx context.Context, name string, f *os.File, check func(backend.Source) error) error {
 	content, err := streams.NewStableFile(f)
-	if err == nil {
-		_, err = r.Place.Put(ctx, name, content, content.Size(), r.Progress)
-	}
 	if err != nil {
 		return err
 	}
-	crashpoint.At(ctx, "file copied")
-	var sent backend.Source = unfinished{r.Place}
-	if !isPlainDirectory(r.Place) {
-		sent = fetched{r.From, content}
+	staged, err := r.stage(ctx, name, content, check)
+	if err != nil {
+		return err
 	}
+	if staged != nil {
+		defer staged.Close()
+	}
+	return r.locked(ctx, func() error {
+		if err := r.put(ctx, name, content, staged, check); err != nil {
+			return err
+		}
+		return r.swap(ctx, name, content)
+	})
+}
+
+// put gives the content its temporary name, and checks it there. Where the temporary file cannot be read, it checks
+// the bytes that were sent; the caller reads what is stored. staged may be nil.
+func (r *Run) put(ctx context.Context, name string, content *streams.StableFile, staged *durable.Staged,
+	check func(backend.Source) error) error {
+	var from io.ReaderAt = content
+	if staged != nil {
+		from = staged
+	}
+	if _, err := r.Place.Put(ctx, name, from, content.Size(), r.Progress); err != nil {
+		return err
+	}
+	crashpoint.At(ctx, "file copied")
+	switch {
+	case staged != nil && staged.IsLinked(): // stage has checked this very file
+		return nil
+	case isPlainDirectory(r.Place):
+		return checkArrival(name, unfinished{r.Place}, check)
+	}
+	return checkArrival(name, fetched{r.From, content}, check)
+}
+
+func checkArrival(name string, sent backend.Source, check func(backend.Source) error) error {
 	if err := check(sent); err != nil {
 		return fault.New(nil, "the copy of %s is damaged on arrival: %s", name, err).
 			Remedy("check the disk and the memory of both hosts, then repair again")
 	}
+	return nil
+}
+
+// swap keeps the damaged file, and renames the temporary one into its place.
+func (r *Run) swap(ctx context.Context, name string, content *streams.StableFile) error {
 	if err := r.keep(ctx, name); err != nil {
 		return err
 	}

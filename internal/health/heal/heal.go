@@ -138,7 +138,7 @@ func (r *Run) replace(ctx context.Context, name string, orPatch bool, check func
 			return err
 		}
 		defer f.Close()
-		if err := r.locked(ctx, func() error { return r.copy(ctx, name, f, check) }); err != nil {
+		if err := r.copy(ctx, name, f, check); err != nil {
 			return err
 		}
 	}
