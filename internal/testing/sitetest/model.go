@@ -121,9 +121,9 @@ func (s *site) observe() {
 }
 
 // requireSources fails if a file that the copy with the longer retention lacks has just left all the others. The
-// master's key cannot see a changed byte in every file.
+// master's key cannot see a changed byte in every file, and a copy that is down holds only what it was never sent.
 func (s *site) requireSources(was map[string]file) {
-	if s.longer == "" {
+	if s.longer == "" || s.longer == s.down {
 		return
 	}
 	for _, n := range s.harmed(s.longer) {

@@ -99,7 +99,6 @@ func (s *site) requireSilence(job string, code int, printed string) {
 	if s.awaitsAllClear && allClear.MatchString(printed) {
 		printed, s.awaitsAllClear = allClear.ReplaceAllString(printed, ""), false
 	}
-	s.awaitsAllClear = s.awaitsAllClear || standbyWarning.MatchString(printed)
 	if s.hasOrphans {
 		printed = orphans.ReplaceAllString(printed, "")
 	}

@@ -255,6 +255,7 @@ func (s *site) runWith(hook func(point string), host string, args ...string) (co
 	}
 	s.note("%s$ zodbrepl %s", host, strings.Join(args, " "))
 	code, printed = s.Run(append([]string{"zodbrepl"}, args...), hook)
+	s.awaitsAllClear = s.awaitsAllClear || standbyWarning.MatchString(printed)
 	for line := range strings.Lines(printed) {
 		if slices.Contains(args, "--json") { // the caller notes what it needs
 			break
