@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -245,6 +246,38 @@ func TestAGapInAnOldBaseIsOneInEachChainOnIt(t *testing.T) {
 	require.Equal(t, 2, strings.Count(planned, `"increment_count": 3`), "orphans are known whole")
 	s.run(0, "prune -r READ --keep-last 1 --orphans")
 	require.Len(t, s.stored("fsz$"), 1)
+}
+
+func TestALostEntryOfABaseGoesWhenThePatchesOnItHaveExpired(t *testing.T) {
+	harms := map[string]func(s *packing, entry string){
+		"short": func(s *packing, entry string) { s.damage(entry, func(b []byte) []byte { return b[:len(b)/2] }) },
+		"removed": func(s *packing, entry string) {
+			if s.bucket != nil {
+				s.bucket.Delete(entry)
+			} else {
+				s.remove(entry)
+			}
+		},
+	}
+	for _, kind := range []string{"directory", "encrypted bucket"} {
+		for name, harm := range harms {
+			for _, entry := range testkit.Size([]string{"02"}, []string{"01", "02", "03"}) {
+				t.Run(kind+"/"+name+"/"+entry, func(t *testing.T) {
+					s := newPacking(t, kind, 2)
+					s.run(0, "backup --full A -r repo --ship WRITE")
+					harm(s, s.stored("/log/.*" + entry + "$")[0])
+					files := s.stored(`\.fsz$`)
+					retaining := strings.Fields(s.expand("zodbrepl prune -r READ --keep-last 2"))
+					reviewed(t.Context(), retaining, io.Discard, io.Discard) // it may refuse
+					require.Equal(t, files, s.stored(`\.fsz$`))
+
+					s.run(0, "prune -r READ --keep-last 1")
+					s.requireForms("READ", "W")
+					s.run(0, "verify -r READ")
+				})
+			}
+		}
+	}
 }
 
 func TestANameRetainsTheBasesOfItsChain(t *testing.T) {

@@ -29,6 +29,9 @@ type orphans struct {
 	of    repository.Stamp // of the chain that can be recovered up to there; "": none of it can
 	incs  []repository.Increment
 	stays string // why; "": they go
+	// haveExpired: the policy would let them go if nothing was missing. So it does not matter whether the part before
+	// them can be found.
+	haveExpired bool
 }
 
 func (o orphans) has(name history.Name) bool {
@@ -36,6 +39,13 @@ func (o orphans) has(name history.Name) bool {
 		return inc.Entry.Name.Compare(n)
 	})
 	return found
+}
+
+// relevant returns those of some files without entries that may be a reason to keep the orphans.
+func (o orphans) relevant(files []string) []string {
+	return slices.DeleteFunc(slices.Clone(files), func(file string) bool {
+		return o.haveExpired && repository.IsKnownName(file) && repository.StampOf(file) < o.incs[0].Stamp
+	})
 }
 
 // result returns them in the form of a chain.
@@ -80,13 +90,14 @@ func (p *prune) findOrphans(ctx context.Context, held map[repository.Stamp][]str
 			o.of, end = c.Stamp, c.End()
 		}
 		var err error
+		o.haveExpired = p.haveExpired(incs, retained())
 		switch reasons := held[o.incs[0].Stamp]; {
-		case !p.Orphans && !p.haveExpired(incs, retained()):
+		case !p.Orphans && !o.haveExpired:
 			o.stays = "incomplete: see --orphans"
 		case len(reasons) > 0:
 			o.stays = reasons[0]
 		default:
-			o.stays, err = p.mayBeOfUse(ctx, o.incs, end, strange)
+			o.stays, err = p.mayBeOfUse(ctx, o, end, o.relevant(strange))
 		}
 		if err != nil {
 			return err
@@ -134,10 +145,9 @@ func (p *prune) haveExpired(incs []repository.Increment, retained []repository.S
 
 // mayBeOfUse returns why orphans of a chain that ends there stay, "" when nothing can be recovered from them: the part
 // before them is really missing, and is not in the repository under another name.
-func (p *prune) mayBeOfUse(ctx context.Context, incs []repository.Increment, end int64,
-	strange []string) (why string, err error) {
+func (p *prune) mayBeOfUse(ctx context.Context, o orphans, end int64, strange []string) (why string, err error) {
 	lost := make(map[repository.Stamp]bool)
-	for _, inc := range incs {
+	for _, inc := range o.incs {
 		there := p.repo.Has(inc.File)
 		if !there {
 			lost[inc.Stamp] = true
@@ -149,10 +159,10 @@ func (p *prune) mayBeOfUse(ctx context.Context, incs []repository.Increment, end
 			}
 			there = err == nil
 		}
-		if there && inc.IsPatch() { // it is an orphan only if its base is really incomplete
-			if _, err := inc.CheckBase(ctx, p.repo.Source()); err != nil && !errors.Is(err, fault.Gap) {
+		if there && inc.IsPatch() {
+			if isUseless, err := p.isUselessPatch(ctx, o, inc); err != nil {
 				return "", err
-			} else if err != nil && !p.isStayingOrphan(inc.Base()) {
+			} else if isUseless && !p.isStayingOrphan(inc.Base()) {
 				continue
 			}
 		}
@@ -169,6 +179,18 @@ func (p *prune) mayBeOfUse(ctx context.Context, incs []repository.Increment, end
 		return "incomplete, but see " + strange[0], nil
 	}
 	return "", nil
+}
+
+// isUselessPatch reports whether the patch of some orphans has expired, or its base is really incomplete.
+func (p *prune) isUselessPatch(ctx context.Context, o orphans, patch repository.Increment) (bool, error) {
+	if o.haveExpired {
+		return true, nil
+	}
+	_, err := patch.CheckBase(ctx, p.repo.Source())
+	if errors.Is(err, fault.Gap) {
+		return true, nil
+	}
+	return false, err
 }
 
 // unlistedBlobs adds the blobs that no list names to what is removed. Those of later transactions, and young files,
