@@ -101,9 +101,20 @@ func (s *site) query(host string, result any, command string) (code int) {
 // problems each copy must hold what its policy says. It returns the problems.
 func (s *site) calm() (problems []string) {
 	s.note("two calm days")
+	harmed := s.harmed(s.stores()...)
 	s.pass(day)
+	// If a prune has removed the harmed files, the next audit learns that, and the prunes after it end their holds.
+	if s.arePruned(harmed) && s.surplus() != nil {
+		s.pass(day)
+	}
 	s.pass(day)
 	return s.requireCauses()
+}
+
+// arePruned reports whether there were harmed files, and all are gone with their chains.
+func (s *site) arePruned(harmed []need) bool {
+	isThere := func(n need) bool { return s.files[n.path()].decoded != nil }
+	return len(harmed) > 0 && len(s.harmed(s.stores()...)) == 0 && !slices.ContainsFunc(harmed, isThere)
 }
 
 // calmDown is calm, and then waits for the weekly jobs if only they can end a problem.

@@ -47,6 +47,7 @@ func (p position) path() string { return fmt.Sprintf("log/%05d-%010d", p.Epoch, 
 type entry struct {
 	position
 	Previous position
+	Kind     string
 	Created  time.Time `json:"created_at"`
 	Content  *struct {
 		Full            position
@@ -72,6 +73,7 @@ var (
 func (s *site) observe() {
 	before, was := s.stock(), s.files
 	s.scan()
+	maps.DeleteFunc(s.claims, func(_ string, c claim) bool { return s.hasGivenWay(c) })
 	for _, c := range s.claims {
 		for name, plain := range c.needs {
 			old, now := was[c.where+name], s.files[c.where+name]
@@ -118,6 +120,22 @@ func (s *site) observe() {
 	s.requireSources(was)
 	s.requireBases()
 	s.requireReserve(was)
+}
+
+// hasGivenWay reports whether a closing entry has been replaced by the increment of its name. A new disk has the
+// earlier epochs closed without their increments, until the audit copies those.
+func (s *site) hasGivenWay(closing claim) bool {
+	now := s.files[closing.where+closing.name]
+	if closing.Kind != "closed" || now.decoded == nil {
+		return false
+	}
+	for _, c := range s.claims {
+		isKept := c.Content != nil && c.name == closing.name && !c.isOver
+		if isKept && c.needs[c.name] == now.plain {
+			return true
+		}
+	}
+	return false
 }
 
 // requireSources fails if a file that the copy with the longer retention lacks has just left all the others. The

@@ -221,6 +221,7 @@ func (s *site) expireAll() {
 // policy retains a backup.
 func (h history) rotateDisks() {
 	away, began := h.unmount(directory), time.Now()
+	h.missedExchange = h.standby
 	for range 2 {
 		h.work(true)
 		h.pass(pick(h, 7*day, keepWithin+day))

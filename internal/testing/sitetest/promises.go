@@ -59,6 +59,12 @@ func (s *site) settle(injuries ...injury) {
 		s.pass(day)
 		s.followSteps()
 	}
+	// A standby verifies its blobs by the lists of the directory, so damage there may have hidden one.
+	isInDirectory := func(i injury) bool { return i.where == directory }
+	if slices.ContainsFunc(injuries, isInDirectory) && len(s.harmed(s.standby+live)) > 0 {
+		s.pass(s.untilNext("verify") + time.Minute)
+		s.followSteps()
+	}
 	if slices.ContainsFunc(injuries, func(i injury) bool { return i.where == s.standby+live }) {
 		s.pass(time.Minute) // one of the skipped backups would learn that the standby is whole again
 	}

@@ -77,6 +77,8 @@ var (
 	allClear       = regexp.MustCompile(`.*msg="a standby follows again".*\n`)
 	// The operator cannot follow this step: prune takes the age of a file from the real clock.
 	orphans = regexp.MustCompile(`warning: no blob list refers to .*\n`)
+	// A master that returns remembers the disk of its own time, and gives the present one those chains.
+	restored = regexp.MustCompile(`.*msg="lost or damaged files were restored" repository=\S*/directory .*\n`)
 	// That stays true until the chain expires.
 	madeOfDamage = regexp.MustCompile(`warning: (\S+) was made of a damaged Data.fs: .*\n`)
 )
@@ -98,6 +100,9 @@ func (s *site) scheduled(host string, args ...string) {
 func (s *site) requireSilence(job string, code int, printed string) {
 	if s.awaitsAllClear && allClear.MatchString(printed) {
 		printed, s.awaitsAllClear = allClear.ReplaceAllString(printed, ""), false
+	}
+	if s.missedExchange == s.master && restored.MatchString(printed) {
+		printed, s.missedExchange = restored.ReplaceAllString(printed, ""), ""
 	}
 	if s.hasOrphans {
 		printed = orphans.ReplaceAllString(printed, "")
