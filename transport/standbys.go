@@ -31,8 +31,8 @@ type Lag struct {
 	Data       string `json:"data"`
 	Increments int    `json:"behind_count"`
 	// Since is when the oldest of them was made. If the clock was ahead then, it is when the first was made of those
-	// after it whose time can be right; zero: there is none yet. If retention has removed the oldest, it is the time of
-	// the standby's last transaction.
+	// after it whose time can be right; zero: there is none yet. If retention has removed the oldest, it is the time
+	// of the standby's last transaction.
 	Since time.Time `json:"behind_since,omitzero"`
 }
 

@@ -29,7 +29,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/health/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
 		"incremental/hints incremental/history incremental/journal incremental/repository"},
 	{"internal/health/auditstate", "filestorage incremental/blob internal/streams " +
-		"incremental/backend incremental/finding incremental/history " +
+		"incremental/backend incremental/finding incremental/hints incremental/history " +
 		"incremental/repository internal/fault internal/repo/dirlimit internal/sys/clock internal/sys/crashpoint " +
 		"internal/sys/diskspace internal/sys/durable internal/sys/nodename"},
 	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
