@@ -33,6 +33,8 @@ type holding struct {
 	readers    readers
 	forks      []fork
 	objections []holds.Objection
+	// damagedEntries stop the prune unless they go with their chains, so they are no reason for a hold.
+	damagedEntries []history.Name
 }
 
 // candidate is a chain or its orphans, with the decision of the policy.
@@ -111,7 +113,9 @@ func (h *holding) causes() (all []holds.Cause) {
 // neighbours returns the expired chains before and after each retained chain in which a finding about the repository
 // itself lists a file. They may have the only other copy of its transactions.
 func (h *holding) neighbours(f finding.Finding) (all []holds.Cause) {
-	files := f.Files()
+	files := slices.DeleteFunc(slices.Clone(f.Files()), func(file string) bool {
+		return slices.ContainsFunc(h.damagedEntries, func(name history.Name) bool { return name.Path() == file })
+	})
 	for i, c := range h.chains {
 		if c.IsExpired && !c.isCut || !slices.ContainsFunc(files, c.spans) {
 			continue

@@ -95,7 +95,7 @@ func (p *prune) decideWithHolds(ctx context.Context, standbys []repository.Stand
 	}
 
 	h := holding{repo: p.repo, now: p.now, bases: p.bases, damage: p.damage, standbys: standbys, readers: p.readers,
-		forks: p.forks, objections: p.objections}
+		forks: p.forks, objections: p.objections, damagedEntries: p.damagedEntries}
 	for i, c := range p.chains {
 		d := p.res.Chains[i]
 		h.add(c.Increments, holds.Chain{IsExpired: d.Removed > 0, Bytes: p.expiredBytes(c, d), IsNewest: p.isNewest(i),
