@@ -35,9 +35,11 @@ func (s *site) followSteps(injuries ...injury) {
 		}
 		step := firstStep.FindString(problem)
 		// A prune keeps the chains that may help a damaged standby, so the operator turns to it if a step is in vain.
-		if seen[step] == maxRepeats-1 && host == s.master && strings.Contains(problem, "on the standby") {
+		hasTurned := false
+		if seen[step] == maxRepeats-1 && host == s.master {
 			if ofStandby := s.checkStandby(); ofStandby != "" {
 				host, problem, step = s.standby, ofStandby, firstStep.FindString(ofStandby)
+				hasTurned = true
 			}
 		}
 		if seen[step]++; seen[step] > maxRepeats || steps == maxSteps {
@@ -51,6 +53,9 @@ func (s *site) followSteps(injuries ...injury) {
 			printed = s.typeStep(host, printed)
 		}
 		s.pass(time.Minute)
+		if hasTurned { // the end of the standby's report may take that long to reach the bucket
+			s.pass(time.Hour)
+		}
 	}
 }
 

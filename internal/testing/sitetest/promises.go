@@ -27,6 +27,9 @@ func (s *site) settle(injuries ...injury) {
 			s.run(keyHolder, "verify", "-r", s.address(bucket, "recovery.key"))
 			s.pass(time.Minute)
 		}
+		if len(s.patched) > 0 { // an expired base is not missed once a whole file has replaced the patch on it
+			s.forgetExpired()
+		}
 		for _, n := range s.harmed(s.copies()...) {
 			if at := slices.IndexFunc(due, func(i injury) bool { return i.path() == n.path() }); at >= 0 {
 				s.judge(n, due[at].harm, e)
