@@ -55,6 +55,7 @@ func (s *site) followSteps(injuries ...injury) {
 		s.pass(time.Minute)
 		if hasTurned { // the end of the standby's report may take that long to reach the bucket
 			s.pass(time.Hour)
+			clear(seen)
 		}
 	}
 }
