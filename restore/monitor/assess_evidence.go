@@ -58,7 +58,7 @@ func (a *assessment) assessHealings(where string, e *examinations) {
 			"is not mounted, or has lost its backups", where, since)
 	case hasLost:
 		a.Add(triage.RepeatedDamage(e.healingsPath), where, "%s has lost backups of the chain %s that no prune "+
-			"has removed, and no other copy has them", where, loss.Lost)
+			"has removed, and %s", where, loss.Lost, loss.WhoHasLoss())
 	case n > 1:
 		a.Add(triage.RepeatedDamage(e.healingsPath), where,
 			"%s has repeated damage: it was healed %d times since %s, last in %s", where, n,

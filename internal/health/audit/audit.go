@@ -64,6 +64,8 @@ type Copy struct {
 	isFollowed bool // see Followed
 }
 
+func (c Copy) isSealed() bool { return backend.AbilitiesOf(c.Place).Has(backend.IsSealed) }
+
 // BacksUpInto reports whether a repository is known to be this host's own, and not a copy that another one fills.
 func BacksUpInto(repo backend.Dir) bool {
 	_, ok := hints.Backups.LastSuccess(repo)
@@ -192,8 +194,6 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 	}
 	return r.Result
 }
-
-func (r *run) isSealed() bool { return backend.AbilitiesOf(r.Place).Has(backend.IsSealed) }
 
 func (r *run) mustBeMounted(ctx context.Context) error {
 	if r.Err != nil || r.Dir == "" {

@@ -52,7 +52,7 @@ func (r *run) noteEarlierChains(ctx context.Context) error {
 		if c.Err != nil {
 			return c.Err
 		}
-		if backend.AbilitiesOf(c.Place).Has(backend.IsSealed) {
+		if c.isSealed() {
 			continue
 		}
 		there, err := catalog.Open(ctx, c.Place)

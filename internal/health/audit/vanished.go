@@ -95,7 +95,7 @@ func (r *run) restoreChains(ctx context.Context, s *survey) {
 	s.vanished = slices.DeleteFunc(s.vanished, func(was auditstate.Reach) bool {
 		_, err := repository.ReadLog(r.Place).Read(ctx, was.Last.Name) // the listing may be old
 		if errors.Is(err, fs.ErrNotExist) {
-			err = r.restoreChain(ctx, was.Last, s)
+			err = r.restoreChain(ctx, was, s)
 		}
 		if err == errNoCopy && len(s.problems) > 0 { // one of them may be this loss
 			return true
@@ -109,14 +109,16 @@ func (r *run) restoreChains(ctx context.Context, s *survey) {
 
 // giveUp records that no copy has a vanished chain, and forgets the chain. A new disk has not lost it.
 func (r *run) giveUp(ctx context.Context, was auditstate.Reach) error {
-	if emptied, _ := r.of.Emptied(ctx); emptied.IsNewDisk {
+	emptied, wasEmptied := r.of.Emptied(ctx)
+	if emptied.IsNewDisk {
 		r.Log.Info("only the former disk has a chain", "repository", r.Place, "chain", was.Stamp)
 		return r.of.ReplaceReaches(ctx, []auditstate.Reach{was}, nil)
 	}
 
-	r.Log.Warn("backups have vanished, and no other copy has them", "repository", r.Place, "chain", was.Stamp,
-		"next", findCause)
 	loss := auditstate.Healing{At: r.now, Lost: string(was.Stamp), LostReach: was}
+	loss.MayBeSealed = wasEmptied && slices.ContainsFunc(r.donors(false), Copy.isSealed)
+	r.Log.Warn("backups have vanished, and "+loss.WhoHasLoss(), "repository", r.Place, "chain", was.Stamp,
+		"next", findCause)
 	if _, err := r.of.AddHealing(ctx, loss, r.now); err != nil {
 		return err
 	}
@@ -124,24 +126,20 @@ func (r *run) giveUp(ctx context.Context, was auditstate.Reach) error {
 }
 
 // restoreChain writes the last entry last, so that the next turn continues after a crash.
-func (r *run) restoreChain(ctx context.Context, last history.Ref, s *survey) (obstacle error) {
+func (r *run) restoreChain(ctx context.Context, was auditstate.Reach, s *survey) (obstacle error) {
 	zeros, err := s.Repo.Log().Zeros(ctx, s.Past.Head)
 	if err != nil {
 		return err
 	}
 	for _, c := range r.donors(false) {
-		entries, err := []history.Record(nil), c.Err
+		var entries []history.Record
+		err := r.checkChainDonor(ctx, c, was)
 		if err == nil {
-			if _, err = c.Place.List(ctx, history.Dir); heal.IsLost(err) {
-				err = fault.New(nil, "%s has no log; is it mounted?", c.Place)
-			}
-		}
-		if err == nil {
-			entries, err = missingEntries(ctx, c.Place, last, zeros, s.Past.Listing)
+			entries, err = missingEntries(ctx, c.Place, was.Last, zeros, s.Past.Listing)
 		}
 		if err == nil && len(entries) > 0 {
 			var later []history.Record
-			later, err = s.laterDeltas(ctx, c.Place, last)
+			later, err = s.laterDeltas(ctx, c.Place, was.Last)
 			entries = slices.Insert(entries, 1, later...)
 		}
 		if err != nil {
@@ -159,6 +157,33 @@ func (r *run) restoreChain(ctx context.Context, last history.Ref, s *survey) (ob
 		return nil
 	}
 	return cmp.Or(obstacle, errNoCopy)
+}
+
+// checkChainDonor returns nil if the entries of a vanished chain may come from a donor, and fs.ErrNotExist if they must
+// not. An emptied copy may be a new disk, which entries would make miss files that it has never had. So it takes them
+// only from a donor that can also give the data.
+func (r *run) checkChainDonor(ctx context.Context, donor Copy, was auditstate.Reach) error {
+	needsData := r.of.WasEmptied(ctx)
+	if donor.Err != nil {
+		return donor.Err
+	}
+	if needsData && donor.isSealed() {
+		return fs.ErrNotExist
+	}
+
+	_, err := donor.Place.List(ctx, history.Dir)
+	if heal.IsLost(err) {
+		return fault.New(nil, "%s has no log; is it mounted?", donor.Place)
+	}
+	if err != nil || !needsData {
+		return err
+	}
+
+	listing, err := repository.ReadLog(donor.Place).Listing(ctx)
+	if err == nil && listing.Removed(was.Chain) {
+		return fs.ErrNotExist
+	}
+	return err
 }
 
 // laterDeltas returns the missing entries with which another copy continues a chain. No round has seen them.

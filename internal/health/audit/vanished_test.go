@@ -126,3 +126,40 @@ func TestOtherDamageDoesNotHideAVanishedChain(t *testing.T) {
 	require.Error(t, s.nextDay(s.target).Damage)
 	require.Equal(t, rest, s.files(s.target, needed))
 }
+
+// sealed is a copy whose backups the key of this host does not decrypt.
+type sealed struct{ backend.Place }
+
+func (sealed) Abilities() backend.Abilities { return backend.AllAbilities | backend.IsSealed }
+
+func TestAnEmptiedCopyGetsNoEntriesWhoseDataCannotFollow(t *testing.T) {
+	donors := map[string]func(*site){
+		"encrypted": func(s *site) { s.Copies[0] = audit.Copy{Place: sealed{s.Repo}} },
+		"entries only": func(s *site) {
+			require.NoError(s.t, s.Repo.Create(t.Context(), "pruned/00001-0000000001_00001-0000000003", nil))
+		},
+	}
+	for name, spoil := range donors {
+		for _, isNewDisk := range []bool{false, true} {
+			s := newSite(t)
+			s.nextDay(s.target)
+			s.vanish(s.target, 1, 2, 3)
+			rest, of := s.files(s.target, needed), auditstate.Of{Repository: s.Repo, Copy: s.Shipped.String()}
+			require.NoError(t, of.NoteEmptied(t.Context(), auditstate.Healing{WasEmpty: true, IsNewDisk: isNewDisk}))
+			spoil(s)
+
+			require.NoError(t, s.nextDay(s.target).Damage, name)
+			require.Equal(t, rest, s.files(s.target, needed), name)
+			losses := slices.DeleteFunc(of.Healings(t.Context(), s.Forward(0)), func(h auditstate.Healing) bool {
+				return h.Lost == ""
+			})
+			if isNewDisk {
+				require.Empty(t, losses, name)
+				continue
+			}
+			require.Len(t, losses, 1, name)
+			require.Equal(t, name == "encrypted", losses[0].MayBeSealed)
+			require.Contains(t, s.warnings.String(), "backups have vanished, and "+losses[0].WhoHasLoss())
+		}
+	}
+}

@@ -88,6 +88,16 @@ type Healing struct {
 	Lost string `json:"lost_chain,omitempty"`
 	// LostReach is how far the copy had that chain; zero in a record of release 1.0.
 	LostReach Reach `json:"lost_reach,omitzero"`
+	// MayBeSealed, with Lost: a target that this host cannot decrypt may have the chain.
+	MayBeSealed bool `json:"may_be_encrypted,omitempty"`
+}
+
+// WhoHasLoss says where else the backups of a lost chain are.
+func (h Healing) WhoHasLoss() string {
+	if h.MayBeSealed {
+		return "only an encrypted target may have them"
+	}
+	return "no other copy has them"
 }
 
 // IsLoss reports whether recovery points are gone.

@@ -225,6 +225,9 @@ func (h history) rotateDisks() {
 	for range 2 {
 		h.work(true)
 		h.pass(pick(h, 7*day, keepWithin+day))
+		for _, n := range h.harmed(directory) {
+			h.fail("alarms: the log of a disk names %s, which it has never received", n.path())
+		}
 		h.work(h.IntN(2) == 0)
 		away = h.mount(directory, away)
 		if h.pass(time.Minute); h.calm() == nil {
