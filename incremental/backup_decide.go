@@ -44,7 +44,8 @@ func (r *run) decide(seen observation, c comparison) plan {
 	case last == nil:
 		p.reason = "the repository has no increment of this history"
 	case c.noDelta != "":
-		p.reason, p.unasked = c.noDelta, !seen.hasReturned
+		p.reason = c.noDelta
+		p.unasked = !seen.hasReturned
 	case r.Replaced && (c.isInherited() || c.wasAltered):
 		p.reason = "Data.fs was accepted as it is"
 	case isCurable:

@@ -312,7 +312,8 @@ func (t *tidying) explainReturn(ctx context.Context) {
 		return
 	}
 	if log, err := t.dir.History.Listing(ctx); err == nil && log.Removed(t.last.Entry.Name) {
-		t.broken, t.hasReturned = "the repository has missed the newest backups", true
+		t.broken = "the repository has missed the newest backups"
+		t.hasReturned = true
 	}
 }
 

@@ -27,7 +27,8 @@ func (r *recovery) follows(ctx context.Context, old, result *filestorage.File, i
 	}
 
 	c := continuity.Case{File: result, Index: index, Earlier: old}
-	c.End.Position, c.End.LastTID = oldSize, oldLast
+	c.End.Position = oldSize
+	c.End.LastTID = oldLast
 	c.Bytes = continuity.Unlike
 	c.Tried = ^continuity.ProbeChain // the chain of the old output may have expired
 	v, err := c.Decide(ctx)

@@ -40,7 +40,8 @@ func mountFinder(target backend.Place, where string) func(context.Context) disks
 // or has lost its end. A failure does not hold back the increments.
 func (s *shipment) noteWentBack(ctx context.Context, head history.Ref) {
 	of, left := s.audit.records(), s.sent
-	s.sent, s.audit.hasGoneBack = history.Ref{}, true
+	s.sent = history.Ref{}
+	s.audit.hasGoneBack = true
 	if s.route().storesObjects() { // buckets take no turns
 		s.audit.noteLostEnd(ctx, head, left)
 		return

@@ -78,7 +78,8 @@ func (o ContinueOptions) pastAfter(ctx context.Context, own history.Sight, first
 	unread error) {
 	targets := o.Targets
 	if len(targets) == 0 {
-		targets, o.Connect.Timeout = hints.Targets(ctx, o.Repository), briefly
+		targets = hints.Targets(ctx, o.Repository)
+		o.Connect.Timeout = briefly
 	}
 	head := own.Hint().Head
 	for _, where := range targets {
@@ -163,7 +164,8 @@ func (o ContinueOptions) markMissed(ctx context.Context, published history.Name)
 		if _, err := os.Lstat(o.Repository.Path(r.Data.File)); !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
-		missed.Last, hasMissedData = cmp.Or(missed.Last, name), hasMissedData || !r.Data.Empty()
+		missed.Last = cmp.Or(missed.Last, name)
+		hasMissedData = hasMissedData || !r.Data.Empty()
 	}
 	if !hasMissedData || missed.Last.Epoch != missed.First.Epoch || listing.Removed(missed.Last) {
 		return nil

@@ -88,8 +88,11 @@ func (b *backup) again(ctx context.Context) error {
 	o, next := *b.backupOptions, *b
 	o.name.Given = false
 	next.backupOptions = &o
-	next.base.Full, next.base.Deep, next.base.Blobs.Deep = false, false, false
-	next.base.Adopt, next.base.Replaced = false, false
+	next.base.Full = false
+	next.base.Deep = false
+	next.base.Blobs.Deep = false
+	next.base.Adopt = false
+	next.base.Replaced = false
 
 	lock, err := next.lockOrLive(ctx)
 	if err != nil {

@@ -96,8 +96,12 @@ func (d dailyPrune) prune(ctx context.Context, where site.Address, isTarget bool
 	}
 	d.audit.Turn(ctx)
 	out := app.Notifying(ctx, *d.out, o, false) // the output passes the filter of the other command
-	o.targets, o.awaited = d.after.DB.Targets, awaited
-	o.brief, o.origin, out.Stdout, out.JSON = isTarget, d.after.DB.Repository, io.Discard, false
+	o.targets = d.after.DB.Targets
+	o.awaited = awaited
+	o.brief = isTarget
+	o.origin = d.after.DB.Repository
+	out.Stdout = io.Discard
+	out.JSON = false
 	return app.WithHooks(ctx, o, out, func() (any, error) {
 		err := runPrune(ctx, o, out)
 		if fault.IsDamage(err) && app.RecordDamage(ctx, &o.Common, out.Logger(), err) && d.audit.Turn(ctx) {

@@ -128,7 +128,8 @@ func (s *siteCheck) heals(ctx context.Context, own ownCheck) bool {
 	isDamaged := auditor.MayBeDamage(own.repository) && !own.blobs.IsOnlyFault
 	if s.MayWrite && (isDamaged || own.HasOmissions && len(own.faulty) > 0) {
 		res := s.Heal(ctx, s.Copies[0], own.faulty)
-		s.healed, s.putOff = s.healed+res.Healed, res.Damage
+		s.healed = s.healed + res.Healed
+		s.putOff = res.Damage
 	}
 	return s.healed > before
 }
@@ -220,11 +221,14 @@ func readNote(res audit.Result) string {
 
 func (c copyCheck) withFaults(res audit.Result) copyCheck {
 	if errors.Is(res.Failure, fault.Busy) {
-		c.Result, c.Note = checkSkipped, "another run is examining it"
+		c.Result = checkSkipped
+		c.Note = "another run is examining it"
 	} else if errors.Is(res.Failure, audit.ErrUnused) {
-		c.Result, c.Note = checkSkipped, "it has no backup yet"
+		c.Result = checkSkipped
+		c.Note = "it has no backup yet"
 	} else if res.Failure != nil {
-		c.Result, c.Note = checkUnexamined, fault.Line(res.Failure)
+		c.Result = checkUnexamined
+		c.Note = fault.Line(res.Failure)
 	}
 	return c.orFault(res.Damage)
 }

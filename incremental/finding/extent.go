@@ -103,7 +103,8 @@ func (f Finding) following(known Finding, rest extent.Extent) Finding {
 // reducedTo returns the finding with less damage. Its problem may have been about a file that is good now.
 func (f Finding) reducedTo(rest extent.Extent) Finding {
 	if names := rest.Names(); len(names) > 0 && !rest.NamesAll(f.extent) {
-		f.Problem, f.next = names[0]+" is lost or damaged", fault.Step{}
+		f.Problem = names[0] + " is lost or damaged"
+		f.next = fault.Step{}
 		if more := len(names) - 1; more > 0 {
 			f.Problem += fmt.Sprintf(" (and %s)", fault.Count(more, "more file"))
 		}
@@ -145,7 +146,8 @@ func (r *Record) replaceDamage(ctx context.Context, next Finding) error {
 			return err
 		}
 		crashpoint.At(ctx, "finding added")
-		i, r.files = len(r.files), append(r.files, added)
+		i = len(r.files)
+		r.files = append(r.files, added)
 	}
 	kept := r.files[i].name
 	isReplaced := func(f file) bool { return f.isDamageAt(next.Depth) && f.name != kept }

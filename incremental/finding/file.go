@@ -145,7 +145,8 @@ func (f *file) read(ctx context.Context) error {
 				"\"Findings\"")
 	}
 	f.Finding = doc.Finding.WithExtent(doc.extentAt(doc.Depth))
-	f.next, f.isPutOff = fault.FromParts(doc.Steps), doc.IsPutOff
+	f.next = fault.FromParts(doc.Steps)
+	f.isPutOff = doc.IsPutOff
 	return nil
 }
 

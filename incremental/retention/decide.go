@@ -41,7 +41,9 @@ func (p *prune) isNewest(i int) bool {
 
 // decide fills keep, orphans and the result. held has the reasons of the holds, by chain.
 func (p *prune) decide(ctx context.Context, held map[repository.Stamp][]string) error {
-	p.keep, p.abridged, p.res.Chains = make([]int, len(p.chains)), nil, []PrunedChain{}
+	p.keep = make([]int, len(p.chains))
+	p.abridged = nil
+	p.res.Chains = []PrunedChain{}
 	if err := p.findOrphans(ctx, held); err != nil {
 		return err
 	}

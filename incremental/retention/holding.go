@@ -45,7 +45,8 @@ type candidate struct {
 }
 
 func (h *holding) add(incs []repository.Increment, c holds.Chain, isCut bool) {
-	c.Stamp, c.Began = incs[0].Stamp, incs[0].Made(h.now)
+	c.Stamp = incs[0].Stamp
+	c.Began = incs[0].Made(h.now)
 	if last := incs[len(incs)-1].Entry; last != nil {
 		c.Last = last.Name
 	}
@@ -123,7 +124,8 @@ func (h *holding) neighbours(f finding.Finding) (all []holds.Cause) {
 		for _, other := range h.chains[max(i-1, 0):min(i+2, len(h.chains))] {
 			if other.IsExpired && !other.IsBroken && !slices.ContainsFunc(files, other.spans) {
 				cause := holds.OfFinding(holds.Damage, f)
-				cause.Files, cause.Chain = nil, other.Stamp
+				cause.Files = nil
+				cause.Chain = other.Stamp
 				all = append(all, cause)
 			}
 		}

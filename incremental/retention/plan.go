@@ -17,7 +17,11 @@ func (p *prune) plan(ctx context.Context) error {
 		return err
 	}
 	// A long history takes much memory, and this may be the second plan.
-	p.repo, p.past, p.chains, p.orphans, p.holds = nil, nil, nil, nil, nil
+	p.repo = nil
+	p.past = nil
+	p.chains = nil
+	p.orphans = nil
+	p.holds = nil
 	if p.removal = (removal{place: p.removal.place, log: p.Log}); len(p.digests) > 0 {
 		runtime.GC() // the new listings come faster than the collector notices that the old plan is gone
 	}

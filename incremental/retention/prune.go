@@ -273,7 +273,8 @@ func Outlook(ctx context.Context, r *repository.Repository, _ []repository.Chain
 	if err != nil {
 		return nil, err
 	}
-	o.Orphans, o.DryRun = false, true
+	o.Orphans = false
+	o.DryRun = true
 	p := &prune{Options: o, now: now, res: &Result{}, digests: map[ends]digest{}, skims: true}
 	if err = p.load(ctx, r); err == nil {
 		err = p.judge(ctx)

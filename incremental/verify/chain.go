@@ -129,7 +129,8 @@ func (j *judge) increment(ctx context.Context, r *visit) IncrementResult {
 	j.behind = j.behind[1:]
 	if r.err == nil && r.IsPatch() && j.damaged[r.Base()] {
 		r.err = r.CorruptError(j.repo.Source().String(), fmt.Errorf("its base, the chain %s, is damaged", r.Base()))
-		r.err, r.isLost = extent.Mark(r.err, extent.Extent{}), true // the damaged files of the base are known
+		r.err = extent.Mark(r.err, extent.Extent{}) // the damaged files of the base are known
+		r.isLost = true
 	}
 	j.damaged[j.stamp] = j.damaged[j.stamp] || r.isLost
 	err := r.err

@@ -45,7 +45,8 @@ func (a *attempt) runOnDirectory(ctx context.Context, src backend.Source, o Opti
 	}
 
 	if o.Live != nil {
-		o.Live.IsCompared, o.Live.IsOnlyFault = v.found.compared && unread == nil, true
+		o.Live.IsCompared = v.found.compared && unread == nil
+		o.Live.IsOnlyFault = true
 		if v.found.unlisted == nil {
 			o.Live.Unread = cmp.Or(o.Live.Unread, unread)
 		}

@@ -45,7 +45,8 @@ func (f *found) addFile(name string, err error) {
 	if !ok {
 		files = extent.Of(extent.CheckFor(err), name)
 	}
-	f.files, f.needs = append(f.files, files.Names()...), max(f.needs, files.Needs)
+	f.files = append(f.files, files.Names()...)
+	f.needs = max(f.needs, files.Needs)
 	f.hasUnread = f.hasUnread || slices.ContainsFunc(files.Names(), isIndex)
 }
 

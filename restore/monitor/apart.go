@@ -147,7 +147,8 @@ func (s *Status) countMissing(f *filestorage.File, last filestorage.Transaction,
 		for i := range s.Copies {
 			if c := &s.Copies[i]; c.isCounted() && t.TID > c.LastTID {
 				c.Missing, c.Bytes, c.Since = c.Missing+1, c.Bytes+t.End()-t.Pos, t.TID.Time()
-				c.isPacked, missing = t.Status == filestorage.StatusPacked, true
+				c.isPacked = t.Status == filestorage.StatusPacked
+				missing = true
 			}
 		}
 		if !missing {

@@ -63,7 +63,9 @@ func (s *Status) readDrills(ctx context.Context, c *Copy, src backend.Source, ma
 		isOver := !last.OK && last.HasFinding && !mayBeDamaged
 		isFault := !last.OK && !isOver
 		if s.Drill == nil || !s.hasDrillFault() && (isFault || last.Started.After(s.Drill.Started)) {
-			s.Drill, s.drillIn, s.isDrillOver = last, c.Where, isOver
+			s.Drill = last
+			s.drillIn = c.Where
+			s.isDrillOver = isOver
 		}
 	}
 	if err == nil && backend.AbilitiesOf(src).Has(backend.IsEncrypted) {

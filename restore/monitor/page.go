@@ -172,7 +172,8 @@ func drillFact(s Status, at func(time.Time) page.Moment) page.Fact {
 	switch d := s.Drill; {
 	case d == nil:
 	case s.isDrillOver:
-		f.Value, f.Detail = "failed", at(d.Started).Ago()+"; that damage is over"
+		f.Value = "failed"
+		f.Detail = at(d.Started).Ago() + "; that damage is over"
 	case !d.OK:
 		f.Value, f.Detail, f.Level = "failed", at(d.Started).Ago(), Critical
 	default:

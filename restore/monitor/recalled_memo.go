@@ -78,7 +78,8 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 			r.memo.News, r.down = repository.ReadNews(ctx, src, now)
 			m, ok := r.readMemo(ctx)
 			if m.Where == r.memo.Where { // also if it is outdated
-				r.memo.Blobs, r.memo.BlobsOf = m.Blobs, m.BlobsOf
+				r.memo.Blobs = m.Blobs
+				r.memo.BlobsOf = m.BlobsOf
 			}
 			if ok && mayAbridge {
 				r.abridge(ctx, m, head, own)
@@ -216,6 +217,7 @@ func recalledBlobs(ctx context.Context, src backend.Source, newest history.Recor
 	if sample == nil {
 		sample = firstBlobs(ctx, src, newest)
 	}
-	r.memo.Blobs, r.memo.BlobsOf = sample, newest.Data.Chain
+	r.memo.Blobs = sample
+	r.memo.BlobsOf = newest.Data.Chain
 	return sample
 }

@@ -175,7 +175,8 @@ func (r *run) objectToLoss(ctx context.Context, s *survey, e Expiry) (objection,
 
 // recordDamage updates the findings with the files that were read.
 func (r *run) recordDamage(ctx context.Context) {
-	r.findings, r.depth = finding.Open(ctx, "", r.Place), auditstate.Intact
+	r.findings = finding.Open(ctx, "", r.Place)
+	r.depth = auditstate.Intact
 	if _, isKnown := r.findings.Get(finding.DamagedRepository); !isKnown && r.damage() != nil {
 		r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.damage(), "next", fault.NextStep(r.damage()))
 	}

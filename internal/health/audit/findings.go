@@ -158,7 +158,8 @@ func (r *run) settleFindings(ctx context.Context) error {
 		if err != nil || !r.IsComplete || rec.Round.HasFault {
 			return err
 		}
-		rec.Reported, rec.NeedsKey = "", false
+		rec.Reported = ""
+		rec.NeedsKey = false
 		return r.findings.Clear(ctx, finding.UnfinishedVerify, r.findingDepth())
 	}
 

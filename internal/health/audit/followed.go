@@ -153,7 +153,8 @@ func (r *run) goOnWithoutFindings(cause error) {
 	r.Log.Warn("cannot update the findings, so other hosts do not see this result", "repository", r.Place,
 		"err", cause)
 	if r.Damage != nil && r.beforeDoubt != nil {
-		r.record.Round.Cursor, r.IsComplete = *r.beforeDoubt, false
+		r.record.Round.Cursor = *r.beforeDoubt
+		r.IsComplete = false
 	}
 }
 

@@ -82,7 +82,8 @@ func (r *run) expired(ctx context.Context, s *survey, missing []auditstate.Reach
 		return nil
 	}
 	for _, was := range missing {
-		p.points, p.chains = append(p.points, was.Stamp), append(p.chains, was.Stamp)
+		p.points = append(p.points, was.Stamp)
+		p.chains = append(p.chains, was.Stamp)
 	}
 	// The times of their deltas are unknown, and pauses change what a policy selects. So both extremes must agree.
 	busy := p.withDailyDeltas(missing)

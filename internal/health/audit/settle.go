@@ -91,7 +91,9 @@ func (r *run) settle(ctx context.Context) (*survey, error) {
 				r.record.IsPostponed = r.depth == auditstate.Present
 			}
 			r.endLosses(ctx, s)
-			r.heir, r.unnoted, r.last = r.findHeir(s), r.noteChanges(ctx, s), s
+			r.heir = r.findHeir(s)
+			r.unnoted = r.noteChanges(ctx, s)
+			r.last = s
 			return s, nil
 		}
 	}

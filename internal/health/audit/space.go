@@ -33,7 +33,8 @@ type healingSpace struct {
 
 func (s Site) newSpace() healingSpace {
 	site := s.Reserve
-	site.Newest, site.Blobs = s.Repository, cmp.Or(site.Blobs, s.Blobs)
+	site.Newest = s.Repository
+	site.Blobs = cmp.Or(site.Blobs, s.Blobs)
 	site.Copies = append([]string{s.Repository.String()}, site.Copies...)
 	for _, c := range s.Copies {
 		site.Copies = append(site.Copies, c.Dir)
@@ -44,7 +45,8 @@ func (s Site) newSpace() healingSpace {
 // planSpace moves the files of the newest chain to the front. They are urgent only if all of them can be restored:
 // half a chain is of no use, and would take the space of the full backup that must follow.
 func (r *run) planSpace(ctx context.Context, s *survey, needed []heal.File) error {
-	r.space.newest, r.space.urgency = map[string]bool{}, reserve.CanWait
+	r.space.newest = map[string]bool{}
+	r.space.urgency = reserve.CanWait
 	for _, f := range s.newest.Files {
 		r.space.newest[f.Name] = true
 	}
@@ -137,7 +139,8 @@ func (r *run) putsOff(f heal.File, obstacle error) bool {
 	if !ok || r.space.newest[f.Name] {
 		return false
 	}
-	r.space.putOff[f.Name], r.space.shortage = max(f.Size, 0), cmp.Or(r.space.shortage, short)
+	r.space.putOff[f.Name] = max(f.Size, 0)
+	r.space.shortage = cmp.Or(r.space.shortage, short)
 	return true
 }
 

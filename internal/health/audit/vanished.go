@@ -22,7 +22,8 @@ func (r *run) findVanished(ctx context.Context, s *survey) error {
 	away := r.of.AwayDisks(ctx)
 	hasLeft := func(a auditstate.Away) bool { return a.Head == s.Past.Head }
 	if s.Past.Head.Compare(s.recorded.Name) < 0 && slices.ContainsFunc(away, hasLeft) {
-		s.recorded, s.isOtherDisk = s.Past.Head, true // the next shipment exchanges the records
+		s.recorded = s.Past.Head // the next shipment exchanges the records
+		s.isOtherDisk = true
 		return nil
 	}
 
@@ -66,11 +67,13 @@ func (r *run) findVanished(ctx context.Context, s *survey) error {
 		notMissed = r.expired(ctx, s, s.vanished)
 	}
 	isNotMissed := func(was auditstate.Reach) bool { return slices.Contains(notMissed, was) }
-	s.vanished, reaches = slices.DeleteFunc(s.vanished, isNotMissed), slices.DeleteFunc(reaches, isNotMissed)
+	s.vanished = slices.DeleteFunc(s.vanished, isNotMissed)
+	reaches = slices.DeleteFunc(reaches, isNotMissed)
 	_ = s.memos.ReplaceReaches(ctx, known, reaches) // a full disk must not stop a prune; the known ones then stay
 
 	if len(s.vanished) > 0 && r.of.MissingMount(ctx) != "" { // they must not fill the disk below
-		s.vanished, s.postponed = nil, s.vanished
+		s.postponed = s.vanished
+		s.vanished = nil
 	}
 	return unread
 }

@@ -76,7 +76,8 @@ func (o Of) Exchange(ctx context.Context, left, found history.Ref) (isKnown bool
 	if err := o.writeHealings(ctx, back.Healings); err != nil {
 		return false, err
 	}
-	back.Intact.Tried, back.Intact.Failure = gone.Intact.Tried, gone.Intact.Failure // they tell of the job
+	back.Intact.Tried = gone.Intact.Tried // these two describe the job, not the disk
+	back.Intact.Failure = gone.Intact.Failure
 	if err := o.Write(ctx, Intact, back.Intact); err != nil {
 		return false, err
 	}
@@ -106,7 +107,8 @@ func (o Of) setAside(ctx context.Context, gone Away, away []Away, found history.
 	for i, a := range away {
 		if a.Head == gone.Head {
 			gone.Chains = slices.DeleteFunc(gone.Chains, func(r Reach) bool { return !slices.Contains(a.Chains, r) })
-			gone.Healings, gone.Intact = a.Healings, a.Intact
+			gone.Healings = a.Healings
+			gone.Intact = a.Intact
 		}
 		if a.Head == gone.Head || i <= len(away)-maxAway && a.Head != found {
 			outdated = append(outdated, a)

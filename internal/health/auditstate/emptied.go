@@ -36,7 +36,8 @@ func (o Of) NoteEmptied(ctx context.Context, h Healing) error {
 	}
 
 	known, _ := o.Emptied(ctx)
-	h.At, h.MissingMount = now.UTC(), cmp.Or(h.MissingMount, known.MissingMount)
+	h.At = now.UTC()
+	h.MissingMount = cmp.Or(h.MissingMount, known.MissingMount)
 	losses := slices.DeleteFunc(o.Healings(ctx, now), func(was Healing) bool { return was.Lost == "" || h.IsNewDisk })
 	return o.writeHealings(ctx, append(losses, h))
 }

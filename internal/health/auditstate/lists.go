@@ -136,7 +136,8 @@ func (u Union) selected(selects func(List) bool) iter.Seq2[span, error] {
 				yield(span{}, fault.New(nil, "cannot read %s: %s", u.file.Name(), err))
 				return
 			}
-			s.first, s.end = before[s.first], before[s.end]
+			s.first = before[s.first]
+			s.end = before[s.end]
 			if s.first < s.end && !yield(s, nil) {
 				return
 			}

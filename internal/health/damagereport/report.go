@@ -214,7 +214,8 @@ func (r report) findings() (found []finding.Finding) {
 	for _, p := range parts {
 		problem := fault.New(nil, "%s has a record of damage, or one that cannot be read", r.Subject)
 		f := finding.New(cmp.Or(p.Kind, r.Kind), finding.Broad, r.Subject, problem).WithFiles(p.Files)
-		f.Found, f.Epoch = p.Found, r.Epoch
+		f.Found = p.Found
+		f.Epoch = r.Epoch
 		found = append(found, f)
 	}
 	return found

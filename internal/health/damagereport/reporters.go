@@ -58,7 +58,8 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 	}
 	r := summarize(subjectOf(target), found)
 	r.addCopies(damagedTarget, found)
-	r.Epoch, r.Renewed = epoch, today()
+	r.Epoch = epoch
+	r.Renewed = today()
 	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
 	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
 }
@@ -92,7 +93,8 @@ func Ask(ctx context.Context, target backend.Source) []finding.Finding {
 	found = withoutEchoes(found, 0)
 	for i, f := range found {
 		if IsOfCopy(f) {
-			found[i].Kind, found[i].Subject = damagedTarget, subjectOf(target)
+			found[i].Kind = damagedTarget
+			found[i].Subject = subjectOf(target)
 		}
 	}
 	return found

@@ -46,7 +46,8 @@ func Of(needs Check, names ...string) Extent {
 	e := Extent{Needs: needs, names: strings.Join(sorted, "\n")}
 	if len(e.names) > maxBytes {
 		end := max(strings.LastIndexByte(e.names[:maxBytes], '\n'), 0)
-		e.names, e.Unnamed = e.names[:end], needs
+		e.names = e.names[:end]
+		e.Unnamed = needs
 	}
 	return e
 }

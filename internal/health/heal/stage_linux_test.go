@@ -61,3 +61,29 @@ func TestACopyThatIsDamagedOnArrivalLeavesNothing(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, left)
 }
+
+// A link fails across file systems, as when blobs/ is on a disk of its own.
+func TestAStagedFileThatCannotBeLinkedIsCopiedAndCheckedAgain(t *testing.T) {
+	o := newOptions(t, full)
+	other, err := os.MkdirTemp("/dev/shm", "zodbrepl-test-")
+	if err != nil {
+		t.Skip("no second file system:", err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(other) })
+	require.NoError(t, o.Local.Create(t.Context(), "probe", nil))
+	if os.Link(o.Local.Path("probe"), filepath.Join(other, "probe")) == nil {
+		t.Skip("the temporary directory is in /dev/shm")
+	}
+	o.Place = backend.Dir(other)
+
+	checked := 0
+	check := func(src backend.Source) error {
+		got, err := backend.ReadSmall(t.Context(), src, full, 2<<20)
+		require.Equal(t, content, got)
+		checked++
+		return err
+	}
+	require.NoError(t, heal.New(o.Place, o).Replace(t.Context(), full, check))
+	require.Equal(t, 2, checked)
+	require.NoError(t, check(o.Place))
+}

@@ -153,7 +153,8 @@ func (l layout) uses(d Disk, state diskspace.Disk) Uses {
 		u.IsUsed = u.Copies > 0 || slices.Contains(l.used, state.Device)
 	}
 	if d.isCopy {
-		u.IsUsed, u.Copies = true, max(u.Copies, 1)
+		u.IsUsed = true
+		u.Copies = max(u.Copies, 1)
 	}
 	return u
 }

@@ -83,7 +83,8 @@ func (s shortLog) List(ctx context.Context, dir string) (all []fs.DirEntry, _ er
 func (s shortLog) listEpoch(ctx context.Context, epoch int) ([]fs.DirEntry, error) {
 	whole := dirlimit.Part{Dir: history.Dir, Prefix: fmt.Sprintf("%05d-", epoch)}
 	if epoch == s.newest {
-		whole.Prefix, whole.After = "", whole.Prefix
+		whole.After = whole.Prefix
+		whole.Prefix = ""
 	}
 	known, ok := s.known[epoch]
 	if !ok {

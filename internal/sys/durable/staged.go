@@ -30,7 +30,7 @@ func Stage(path string) (*Staged, error) {
 	return &Staged{File: f}, nil
 }
 
-// Link gives the file a name that nothing has, and reports whether it could. The caller makes the name durable.
+// Link gives the file an unused name, and reports whether it could. The caller makes the name durable.
 func (s *Staged) Link(dir *os.File, name string) bool {
 	s.isLinked = LinkOpen(s.File, dir, name) == nil
 	return s.isLinked

@@ -58,7 +58,9 @@ func usedBelow(dir string) (used int64) {
 // fill lets other files take all but some bytes of a disk, for some events.
 func (s *site) fill(disk string, leaving int64, during func()) {
 	s.note("NEARLY FULL: %s has %d bytes free, and a reserve of %d", disk, leaving, s.reserve(disk))
-	s.fullDisk, s.capacity, s.isDisturbed = disk, usedBelow(s.path(disk))+leaving, true
+	s.fullDisk = disk
+	s.capacity = usedBelow(s.path(disk)) + leaving
+	s.isDisturbed = true
 	during()
 	s.note("%s has free space again", disk)
 	s.fullDisk = ""

@@ -102,7 +102,8 @@ func (s *site) requireSilence(job string, code int, printed string) {
 		printed, s.awaitsAllClear = allClear.ReplaceAllString(printed, ""), false
 	}
 	if s.missedExchange == s.master && restored.MatchString(printed) {
-		printed, s.missedExchange = restored.ReplaceAllString(printed, ""), ""
+		printed = restored.ReplaceAllString(printed, "")
+		s.missedExchange = ""
 	}
 	if s.hasOrphans {
 		printed = orphans.ReplaceAllString(printed, "")

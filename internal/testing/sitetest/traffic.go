@@ -129,7 +129,8 @@ func countNew(was, now map[string]file, text string) (n int64) {
 // their chains. blobs is at most 240.
 func (p Product) Traffic(t *testing.T, blobs, packs int) {
 	s := p.newSite(t)
-	s.longer, s.policy = bucket, denyPruning
+	s.longer = bucket
+	s.policy = denyPruning
 	s.simulate(t, beginning, func() {
 		s.install()
 		var oids []uint64
