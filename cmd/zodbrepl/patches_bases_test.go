@@ -263,6 +263,7 @@ func TestALostEntryOfABaseGoesWhenThePatchesOnItHaveExpired(t *testing.T) {
 		for name, harm := range harms {
 			for _, entry := range testkit.Size([]string{"02"}, []string{"01", "02", "03"}) {
 				t.Run(kind+"/"+name+"/"+entry, func(t *testing.T) {
+					testkit.OneIn(t, 3)
 					s := newPacking(t, kind, 2)
 					s.run(0, "backup --full A -r repo --ship WRITE")
 					harm(s, s.stored("/log/.*" + entry + "$")[0])

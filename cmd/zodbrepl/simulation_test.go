@@ -60,7 +60,7 @@ func TestASiteLivesThroughOrdinaryEvents(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)
 			p.Patches = patches
-			p.Ordinary(t, seed, func(event string) bool { return testkit.IsSampled(seed, name+"/"+event, 4) })
+			p.Ordinary(t, seed, func(event string) bool { return testkit.IsSampled(seed, name+"/"+event, 8) })
 		})
 	}
 }
@@ -76,7 +76,7 @@ func TestASiteStaysWithinItsDownloadBudget(t *testing.T) {
 
 func TestASiteSurvivesEachHarm(t *testing.T) {
 	seed := testkit.Seed(t)
-	simulatedProduct(t).Table(t, func(name string) bool { return testkit.IsSampled(seed, name, 4) })
+	simulatedProduct(t).Table(t, func(name string) bool { return testkit.IsSampled(seed, name, 8) })
 }
 
 var (

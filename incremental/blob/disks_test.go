@@ -11,28 +11,11 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/testkit"
 )
 
-// otherDisk returns an empty directory on another file system than that of t.TempDir.
-func otherDisk(t *testing.T) string {
-	file := filepath.Join(t.TempDir(), "file")
-	require.NoError(t, os.WriteFile(file, nil, 0o600))
-	for _, base := range []string{"/dev/shm", "/var/tmp"} {
-		dir, err := os.MkdirTemp(base, "zodbrepl")
-		if err != nil {
-			continue
-		}
-		t.Cleanup(func() { os.RemoveAll(dir) })
-		if os.Link(file, filepath.Join(dir, "link")) != nil {
-			return dir
-		}
-	}
-	t.Skip("there is one file system only")
-	return ""
-}
-
 func TestBlobsMoveToAnotherFileSystem(t *testing.T) {
-	from, to := filled(t, filestorage.Bushy, manyOIDs...), openTree(t, otherDisk(t), filestorage.Bushy)
+	from, to := filled(t, filestorage.Bushy, manyOIDs...), openTree(t, testkit.OtherDisk(t), filestorage.Bushy)
 	moved, err := from.MoveTo(t.Context(), to, Each(blobsOf(manyOIDs...)))
 	require.NoError(t, err)
 	require.EqualValues(t, len(manyOIDs), moved)
@@ -42,7 +25,7 @@ func TestBlobsMoveToAnotherFileSystem(t *testing.T) {
 
 // A site may have spread its blobs over disks.
 func TestBlobsGoThroughLinksToTheirDisks(t *testing.T) {
-	for name, disk := range map[string]string{"the same": t.TempDir(), "another": otherDisk(t)} {
+	for name, disk := range map[string]string{"the same": t.TempDir(), "another": testkit.OtherDisk(t)} {
 		t.Run(name, func(t *testing.T) {
 			tree, blobs := openTree(t, t.TempDir(), filestorage.Bushy), blobsOf(manyOIDs...)
 			there := filepath.Dir(tree.Path(blobs[2].ID))
@@ -76,7 +59,7 @@ func TestAPutThatIsKilledLeavesNothingOnAnotherDisk(t *testing.T) {
 		_, _ = collect(openTree(t, dir, filestorage.Bushy).Put(ctx, Each(blobs), source, Options{}))
 		return
 	}
-	tree, disk := openTree(t, t.TempDir(), filestorage.Bushy), otherDisk(t)
+	tree, disk := openTree(t, t.TempDir(), filestorage.Bushy), testkit.OtherDisk(t)
 	there := filepath.Dir(tree.Path(blobs[0].ID))
 	require.NoError(t, os.MkdirAll(filepath.Dir(there), 0o755))
 	require.NoError(t, os.Symlink(disk, there))

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/testing/testkit"
 )
 
 const full = "2026-01-01-00-00-00.fsz"
@@ -65,16 +66,7 @@ func TestACopyThatIsDamagedOnArrivalLeavesNothing(t *testing.T) {
 // A link fails across file systems, as when blobs/ is on a disk of its own.
 func TestAStagedFileThatCannotBeLinkedIsCopiedAndCheckedAgain(t *testing.T) {
 	o := newOptions(t, full)
-	other, err := os.MkdirTemp("/dev/shm", "zodbrepl-test-")
-	if err != nil {
-		t.Skip("no second file system:", err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(other) })
-	require.NoError(t, o.Local.Create(t.Context(), "probe", nil))
-	if os.Link(o.Local.Path("probe"), filepath.Join(other, "probe")) == nil {
-		t.Skip("the temporary directory is in /dev/shm")
-	}
-	o.Place = backend.Dir(other)
+	o.Place = backend.Dir(testkit.OtherDisk(t))
 
 	checked := 0
 	check := func(src backend.Source) error {
