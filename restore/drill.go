@@ -33,8 +33,10 @@ type DrillOptions struct {
 	RecoverOptions
 	Place   backend.Place // the repository, which also gets the evidence
 	Scratch string        // a directory with room for the database and its blobs
-	Reserve int64         // bytes that must stay free in Scratch
 	Python  string        // that also opens the Data.fs, with ZODB; "": none
+	// Reserve returns the bytes that must stay free in Scratch. It is called only once Place has responded, so it may
+	// read there. nil: none must.
+	Reserve func() int64
 	// AcceptDangling makes the references to missing objects that the drill finds no fault, now and later.
 	AcceptDangling bool
 	// RecordDamage gets the fault that the drill has found, and reports whether the repository has a finding of it
@@ -232,11 +234,15 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 		return err
 	}
 	d.first = cmp.Or(d.first, r.catalog)
-	who := "the drill"
-	if d.Reserve > 0 {
-		who += ", with a reserve of " + units.Bytes(d.Reserve) + " for the site,"
+
+	who, reserve := "the drill", int64(0)
+	if d.Reserve != nil {
+		reserve = d.Reserve()
 	}
-	err := durable.RequireSpace(d.Scratch, (r.res.Size+r.res.BlobBytes)/10*11+d.Reserve, who)
+	if reserve > 0 {
+		who += ", with a reserve of " + units.Bytes(reserve) + " for the site,"
+	}
+	err := durable.RequireSpace(d.Scratch, (r.res.Size+r.res.BlobBytes)/10*11+reserve, who)
 	if errors.Is(err, unix.ENOSPC) {
 		return fault.New(nil, "").Because(err).Remedy("give a directory with more free space: --scratch DIR")
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -98,7 +99,7 @@ func runDrill(ctx context.Context, o *drillOptions, out *ui.Console) error {
 	drill.RecordDamage = func(err error) bool { // the end of the command repeats that, and warns of a failure
 		return app.RecordDamage(ctx, &o.Common, slog.New(slog.DiscardHandler), err)
 	}
-	drill.Reserve = o.reserve(ctx, place, out)
+	drill.Reserve = sync.OnceValue(func() int64 { return o.reserve(ctx, place, out) })
 	drill.Jobs, drill.Log, drill.Progress = o.Jobs, out.Logger(), tell
 	drill.Blobs = restore.BlobOptions{None: o.noBlobs, SkipMissing: o.skipMissingBlobs,
 		Progress: tellBlobs}

@@ -140,6 +140,10 @@ func (a *attempt) open(ctx context.Context, src backend.Source, o Options) (Resu
 	if o.Live != nil {
 		*o.Live = LiveBlobs{}
 	}
+	if err := a.overlap.Unreachable(); err != nil {
+		return Result{}, nil, err
+	}
+
 	res := Result{Repository: src.String(), Quick: o.Quick,
 		Chains: []ChainResult{}, Problems: []string{}, Warnings: []string{},
 		Unpublished: []string{}, Stale: []history.Name{}}

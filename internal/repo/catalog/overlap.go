@@ -2,10 +2,12 @@ package catalog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/dirlimit"
 )
 
@@ -43,6 +45,15 @@ func WatchLog(ctx context.Context, src backend.Source) Overlap {
 func watch(ctx context.Context, look func(context.Context) (string, error)) Overlap {
 	before, err := look(ctx)
 	return Overlap{look, before, err}
+}
+
+// Unreachable returns the error of a repository that did not respond when the watch began, and otherwise nil. An
+// examination that went on would wait for the same timeout again.
+func (o Overlap) Unreachable() error {
+	if errors.Is(o.err, fault.Unreachable) {
+		return o.err
+	}
+	return nil
 }
 
 // HasHappened reports whether the repository is known to have changed.
