@@ -13,6 +13,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -94,4 +95,53 @@ func withOtherHash(entry []byte) []byte {
 		*digit = '0'
 	}
 	return entry
+}
+
+// An emptied target gets the earlier epochs without increments, so their closing entries have the number 1.
+func TestAnEmptiedTargetGetsTheIncrementsWhoseNamesItHasClosed(t *testing.T) {
+	for name, backups := range map[string][]string{
+		"a chain of one entry":         {"backup --full"},
+		"a chain through three epochs": {"backup", "backup"},
+		"a chain that ends in between": {"backup", "backup --full"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "a chain through three epochs" {
+				testkit.Long(t, "each row takes seconds")
+			}
+			s := newDiskSite(t, "directory", "")
+			require.NoError(t, os.Mkdir("first", 0o750))
+			require.NoError(t, os.Mkdir("second", 0o750))
+			s.upload(2, "second")
+			s.run(0, "backup A -r repo --ship first --ship second")
+			for i, backup := range backups {
+				node := fmt.Sprint("node", i)
+				s.data = node + "/Data.fs"
+				s.blobs = node + "/blobs"
+				require.NoError(t, os.MkdirAll(s.blobs, 0o750))
+				own := fmt.Sprintf("--data %s --blobs %s --from first --node-name %s", s.data, s.blobs, node)
+				s.run(0, "watch --once "+own)
+				s.run(0, "promote "+own)
+				s.swap("repo", "before "+node, node)
+				s.configure(fmt.Sprintf("node-name: %s\ntargets: ['%s', '%s']", node, site.Absolute("first"),
+					site.Absolute("second")))
+				s.after(1, backup)
+			}
+			s.after(1, "backup --full")
+			s.after(1, "backup")
+			fulls := s.fulls("second")
+
+			s.swap("second", "old", "new")
+			for range 3 {
+				s.after(1, "backup")
+			}
+			require.Equal(t, fulls, s.fulls("second"))
+			require.Empty(t, finding.Open(t.Context(), "", backend.Dir("second")).All())
+			for epoch := 1; epoch <= len(backups); epoch++ {
+				entries, _ := filepath.Glob(fmt.Sprintf("second/log/%05d-??????????", epoch))
+				require.Contains(t, string(s.read(entries[len(entries)-1])), `"closed"`, epoch)
+			}
+			s.run(0, "verify -r second")
+			s.requireRecovered("-r second")
+		})
+	}
 }

@@ -26,7 +26,7 @@ func (r *run) endLosses(ctx context.Context, s *survey) {
 	expired := r.expired(ctx, s, lost)
 	_ = r.of.EndHealings(ctx, func(h auditstate.Healing) bool {
 		was, ok := lostChain(h)
-		isBack := was.Last != history.Ref{} && s.size(was.Last.Path()) != absent
+		isBack := was.Last != history.Ref{} && s.hasEntry(ctx, was.Last.Name)
 		return ok && (isBack || slices.Contains(expired, was))
 	})
 }

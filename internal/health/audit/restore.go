@@ -182,6 +182,7 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 			break
 		}
 	}
+	r.hinder(r.closeEpochs(ctx, s))
 	if s.Catalog == nil || len(s.Others) > 0 { // a .dat is written only from a sound log
 		return
 	}

@@ -37,7 +37,7 @@ func (r *run) findVanished(ctx context.Context, s *survey) error {
 	for _, was := range slices.Concat(known, s.inherited(ctx, known, r.now)) {
 		zero, hasZero := zeros[was.Last.Epoch]
 		isOfOther := hasZero && (zero != cmp.Or(was.Zero, zero) || !s.Past.Timeline.Has(was.Last.Name))
-		isThere := s.size(was.Last.Path()) != absent
+		isThere := s.hasEntry(ctx, was.Last.Name)
 		switch {
 		case listing.Removed(was.Chain), listing.Removed(was.Last.Name):
 		case was.Last.Compare(s.Past.Head.Name) > 0, len(s.problems) > 0 && (isThere || isOfOther || !hasZero):
@@ -96,8 +96,8 @@ func (s *survey) inherited(ctx context.Context, known []auditstate.Reach, now ti
 // has is recorded as lost before it is forgotten.
 func (r *run) restoreChains(ctx context.Context, s *survey) {
 	s.vanished = slices.DeleteFunc(s.vanished, func(was auditstate.Reach) bool {
-		_, err := repository.ReadLog(r.Place).Read(ctx, was.Last.Name) // the listing may be old
-		if errors.Is(err, fs.ErrNotExist) {
+		e, err := repository.ReadLog(r.Place).Read(ctx, was.Last.Name) // the listing may be old
+		if errors.Is(err, fs.ErrNotExist) || err == nil && e.Kind == history.Closed {
 			err = r.restoreChain(ctx, was, s)
 		}
 		if err == errNoCopy && len(s.problems) > 0 { // one of them may be this loss
@@ -138,7 +138,7 @@ func (r *run) restoreChain(ctx context.Context, was auditstate.Reach, s *survey)
 		var entries []history.Record
 		err := r.checkChainDonor(ctx, c, was)
 		if err == nil {
-			entries, err = missingEntries(ctx, c.Place, was.Last, zeros, s.Past.Listing)
+			entries, err = s.missingEntries(ctx, c.Place, was.Last, zeros)
 		}
 		if err == nil && len(entries) > 0 {
 			var later []history.Record
@@ -152,7 +152,11 @@ func (r *run) restoreChain(ctx context.Context, was auditstate.Reach, s *survey)
 			continue
 		}
 		for _, e := range slices.Backward(entries) {
-			if err := r.healer(c.Place).AddEntry(ctx, e); err != nil {
+			add := r.healer(c.Place).AddEntry
+			if s.isClosedAt(ctx, e.Name) {
+				add = r.healer(c.Place).ReplaceClosing
+			}
+			if err := add(ctx, e); err != nil {
 				return err
 			}
 			r.restored(e.Name.Path())
@@ -203,23 +207,24 @@ func (s *survey) laterDeltas(ctx context.Context, src backend.Source, last histo
 		} else if err != nil {
 			return nil, err
 		}
-		if last = e.Ref(); s.size(next.Path()) == absent {
+		if last = e.Ref(); !s.hasEntry(ctx, next) {
 			later = append(later, e)
 		}
 	}
 }
 
-// missingEntries reads a chain in another copy, from its last entry back, and returns the entries that the listing
-// lacks. If the chain is older than the zeros of the copy, the beginnings of the epochs between come last.
-func missingEntries(ctx context.Context, src backend.Source, last history.Ref, zeros history.Zeros,
-	listing history.Listing) (missing []history.Record, _ error) {
+// missingEntries reads a chain in another copy, from its last entry back, and returns the entries that this copy is
+// missing. If the chain is older than the zeros of the copy, the beginnings of the epochs between come last.
+func (s *survey) missingEntries(ctx context.Context, src backend.Source, last history.Ref,
+	zeros history.Zeros) (missing []history.Record, _ error) {
 	log := repository.ReadLog(src)
 	add := func(at history.Ref) (history.Record, error) {
 		e, err := log.Read(ctx, at.Name)
 		if err == nil && e.Ref() != at {
 			err = fs.ErrNotExist
 		}
-		if _, has := slices.BinarySearchFunc(listing.Entries, at.Name, history.Name.Compare); err == nil && !has {
+		_, isListed := slices.BinarySearchFunc(s.Past.Listing.Entries, at.Name, history.Name.Compare)
+		if err == nil && (!isListed || !e.Kind.Closes() && s.isClosedAt(ctx, at.Name)) {
 			missing = append(missing, e)
 		}
 		return e, err

@@ -36,16 +36,37 @@ func (r *Run) closingEntry(ctx context.Context, listing history.Listing, name hi
 	isTaken := ok && closing.Kind == history.Taken && *closing.Previous == head // that kind is copied between logs
 	if !isTaken {
 		var err error
-		closing = history.Record{Entry: history.ClosedFor(promoted.Entry, head)}
-		if closing.Bytes, err = closing.Encode(); err != nil {
+		if closing, err = closedFor(promoted.Entry, head); err != nil {
 			return none, err
 		}
-		closing.SHA256 = history.HashOf(closing.Bytes)
 	}
 	if err := r.write(ctx, name.Path(), closing.Bytes); err != nil {
 		return none, err
 	}
 	return closing, nil
+}
+
+func closedFor(promoted *history.Entry, head history.Ref) (history.Record, error) {
+	e := history.ClosedFor(promoted, head)
+	content, err := e.Encode()
+	return history.Record{Entry: e, Bytes: content, SHA256: history.HashOf(content)}, err
+}
+
+// CloseAfter adds the entry that closes an epoch after head, for the promotion that follows in the log.
+func (r *Run) CloseAfter(ctx context.Context, head history.Ref, promoted *history.Entry) error {
+	if promoted.Kind != history.Promoted || promoted.IsMigrated() {
+		return nil
+	}
+	closing, err := closedFor(promoted, head)
+	if err != nil {
+		return err
+	}
+	return r.AddEntry(ctx, closing)
+}
+
+// ReplaceClosing puts back an entry that the repository is known to have had, where its epoch has been closed since.
+func (r *Run) ReplaceClosing(ctx context.Context, e history.Record) error {
+	return r.write(ctx, e.Name.Path(), e.Bytes)
 }
 
 // headBefore returns the entry before a closing one, or the zero Ref if no copy knows it.
