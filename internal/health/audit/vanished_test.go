@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/audit"
 	"zodbrepl/internal/health/auditstate"
@@ -161,5 +162,28 @@ func TestAnEmptiedCopyGetsNoEntriesWhoseDataCannotFollow(t *testing.T) {
 			require.Equal(t, name == "encrypted", losses[0].MayBeSealed)
 			require.Contains(t, s.warnings.String(), "backups have vanished, and "+losses[0].WhoHasLoss())
 		}
+	}
+}
+
+func TestTheLostEndOfAChainIsNoDamageOnceTheRestIsPruned(t *testing.T) {
+	for _, isVerified := range []bool{false, true} {
+		s := newSite(t)
+		s.nextDay(s.target)
+		s.harm(s.Shipped.Path("log/00001-0000000003"), "removed")
+		s.Copies[0].Err = fault.Unreachable
+		s.wait(24 * time.Hour)
+		require.Error(t, s.Turn(t.Context(), s.target, audit.Occasion{}).Damage)
+		require.FileExists(t, s.Shipped.Path(changedEntries))
+
+		require.NoError(t, s.Shipped.Create(t.Context(), "pruned/00001-0000000001_00001-0000000002", nil))
+		s.vanish(s.target, 1, 2)
+		s.harm(s.first(s.target, "deltafsz$"), "removed")
+		if isVerified {
+			_, err := verify.Repository(t.Context(), s.Shipped, verify.Options{Record: true})
+			require.NoError(t, err)
+		}
+		require.NoError(t, s.nextDay(s.target).Damage)
+		require.Empty(t, s.findings(s.target))
+		require.NoFileExists(t, s.Shipped.Path(changedEntries))
 	}
 }

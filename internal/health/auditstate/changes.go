@@ -144,7 +144,9 @@ func (c Changes) Unsettled(ctx context.Context, src backend.Source, listing hist
 		return nil
 	}
 	for _, change := range c {
-		if listing.Removed(change.Name) || slices.Contains(seen, change) {
+		// No prune marks an entry that was lost before, but it marks the rest of its chain.
+		isPruned := listing.Removed(change.Name) || change.Stamp != "" && listing.Removed(change.Chain)
+		if isPruned || slices.Contains(seen, change) {
 			continue
 		}
 		switch e, err := repository.ReadLog(src).Read(ctx, change.Name); {
