@@ -166,9 +166,9 @@ func (r *run) restoreChain(ctx context.Context, was auditstate.Reach, s *survey)
 	return cmp.Or(obstacle, errNoCopy)
 }
 
-// checkChainDonor returns nil if the entries of a vanished chain may come from a donor, and fs.ErrNotExist if they must
-// not. An emptied copy may be a new disk, which entries would make miss files that it has never had. So it takes them
-// only from a donor that can also give the data.
+// checkChainDonor returns nil if the entries of a vanished chain may come from a donor, and fs.ErrNotExist if they
+// must not. An emptied copy may be a new disk, and entries would make it miss files that it has never had. So it takes
+// them only from a donor that can also give the data.
 func (r *run) checkChainDonor(ctx context.Context, donor Copy, was auditstate.Reach) error {
 	needsData := r.of.WasEmptied(ctx)
 	if donor.Err != nil {
