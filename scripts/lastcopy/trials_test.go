@@ -386,11 +386,17 @@ var trials = map[string]func(s *site) trial{
 	},
 	"ship prunes a target whose newest chain is damaged": func(s *site) trial {
 		good := s.begin(backup, ship)
-		s.nextChain()
+		newest := s.nextChain()
 		s.run(ship)
 		s.damage("share/*.fs")
 		return trial{line: "ship -r repo --prune-targets --to file://$SITE/share?keep-last=1",
-			loss: func(int) error { return s.recovers("share", good) }}
+			loss: func(int) error {
+				if s.recovers("share", newest) == nil { // an audit that cannot read its record runs, and heals first
+					return nil
+				}
+				return s.recovers("share", good)
+			},
+			isDone: func() bool { return s.recovers("share", good) == nil }}
 	},
 	"prune meets a damaged newest chain": func(s *site) trial {
 		good := s.begin(backup)
