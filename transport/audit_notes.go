@@ -95,7 +95,9 @@ func (a *auditNotes) noteEmptied(ctx context.Context, hint *hints.Hint, writer h
 	}
 	of := a.records()
 	_ = of.NoteMounted(ctx, a.mount(ctx)) // the record of the loss reports a failure
-	emptied := auditstate.EmptiedOn(a.mount(ctx), hintfacts.Mount(*hint))
+	now, earlier := a.mount(ctx), hintfacts.Mount(*hint)
+	emptied := auditstate.EmptiedOn(now, earlier)
+	emptied.MayBeUnmounted = !a.route.storesObjects() && !now.Shows(earlier)
 	if isAnew {
 		err = of.ForgetChains(ctx)
 	}

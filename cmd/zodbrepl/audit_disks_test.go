@@ -272,6 +272,35 @@ func TestAMissingMountOnAnSFTPServerIsAWarning(t *testing.T) {
 	s.run(0, "check")
 }
 
+func TestAnEmptyTargetOnAnUnknownFileSystemMayBeUnmounted(t *testing.T) {
+	for name, isMountedAgain := range map[string]bool{"it is mounted again": true, "a month passes": false} {
+		t.Run(name, func(t *testing.T) {
+			s := newDiskSite(t, "directory", "")
+			options := sshtest.Options{Dir: s.dir, Chroot: true, Without: []string{"statvfs@openssh.com"}}
+			server, home := sshtest.Start(t, options), sshtest.NewHome(t)
+			home.Trust(server)
+			home.AddKey("id_ed25519", server.Key)
+			s.dir = filepath.Join(s.dir, "disk")
+			require.NoError(t, os.Mkdir(s.dir, 0o750))
+			s.configure("targets: ['" + server.URL("/disk") + "']")
+
+			s.after(0, "backup")
+			s.swap(s.dir, "disk", "below")
+			for _, days := range []int{1, 1, 27} {
+				s.after(days, "backup")
+				require.Contains(t, s.run(1, "check"), "when the former disk is back")
+			}
+			if isMountedAgain {
+				s.swap(s.dir, "below", "disk")
+				s.after(0, "backup")
+			} else {
+				s.after(3, "backup")
+			}
+			s.run(0, "check")
+		})
+	}
+}
+
 func TestALiveBackupContinuesWhenItsRepositoryIsBack(t *testing.T) {
 	s := newDiskSite(t, "directory", "targets: ['WRITE']")
 	s.run(0, "backup")

@@ -54,8 +54,8 @@ func (a *assessment) assessHealings(where string, e *examinations) {
 		a.Add(triage.EmptiedRepository(e.healingsPath), where, "%s had lost its backups or their log at %s: "+
 			"earlier recovery points may be gone", where, since)
 	case wasEmptied:
-		a.Add(triage.Emptied(e.healingsPath), where, "%s was empty at %s, and was filled again: it is a new disk, "+
-			"is not mounted, or has lost its backups", where, since)
+		a.Add(triage.Emptied(e.healingsPath, emptied.MayBeUnmounted), where, "%s was empty at %s, and was filled "+
+			"again: it is a new disk, is not mounted, or has lost its backups", where, since)
 	case hasLost:
 		a.Add(triage.RepeatedDamage(e.healingsPath), where, "%s has lost backups of the chain %s that no prune "+
 			"has removed, and %s", where, loss.Lost, loss.WhoHasLoss())

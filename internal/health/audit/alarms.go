@@ -46,6 +46,9 @@ func (r *run) endEmptied(ctx context.Context) {
 	if !ok || !isComplete || r.record.Round.Began.Sub(h.At).Abs() < oneIncident {
 		return
 	}
+	if h.MayBeUnmounted && r.now.Sub(h.At).Abs() < auditstate.Window {
+		return
+	}
 	if r.IsOwn && !h.IsRefilling && !h.IsNewDisk && !r.hasOutlived(ctx, h.At) {
 		return
 	}

@@ -80,6 +80,8 @@ type Healing struct {
 	MissingMount string `json:"missing_mount,omitempty"`
 	// IsNewDisk, with WasEmpty: the copy is on another file system than before, which has never had the backups.
 	IsNewDisk bool `json:"is_new_disk,omitempty"`
+	// MayBeUnmounted, with WasEmpty: the file system of the target is unknown, so its mount may be missing.
+	MayBeUnmounted bool `json:"may_be_unmounted,omitempty"`
 	// IsRefilling, with WasEmpty: see NoteRefilling.
 	IsRefilling bool `json:"is_refilling,omitempty"`
 	// IsWholeCopy, with WasEmpty: the copy has only ever been sent as a whole, as a script does for a tape.

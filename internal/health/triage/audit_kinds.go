@@ -22,10 +22,13 @@ func Unmounted(point, record string) Kind {
 }
 
 // Emptied is the kind of a target that a backup has found empty. record is as for RepeatedDamage.
-func Emptied(record string) Kind {
-	return kind(Warning, fault.Stepf("check its mount, or find out what has emptied it\n"+
-		"the next daily audit ends this warning if the target is complete; to clear it now: rm %s",
-		fault.Quote(record)))
+func Emptied(record string, mayBeUnmounted bool) Kind {
+	end := "the next daily audit ends this warning if the target is complete"
+	if mayBeUnmounted {
+		end = "this warning ends when the former disk is back, or after 30 days"
+	}
+	return kind(Warning, fault.Stepf("check its mount, or find out what has emptied it\n%s; to clear it now: rm %s",
+		end, fault.Quote(record)))
 }
 
 // EmptiedRepository is Emptied for the master's repository, whose records have gone with it.

@@ -42,6 +42,12 @@ func FindMount(dir string, at func(dir string) (Disk, error)) Mount {
 	return m
 }
 
+// Shows reports whether Missing can tell a mount that has gone since an earlier time. A directory that is a mount
+// point itself has none missing.
+func (m Mount) Shows(earlier Mount) bool {
+	return m != Mount{} && (earlier != Mount{} || m.Point == m.Dir)
+}
+
 // Missing returns the mount point that the directory was below at an earlier time, if nothing is mounted there now.
 // Otherwise it returns "".
 func (m Mount) Missing(earlier Mount) string {
