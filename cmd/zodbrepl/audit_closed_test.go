@@ -1,10 +1,12 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/restoretest"
 )
@@ -97,7 +100,48 @@ func withOtherHash(entry []byte) []byte {
 	return entry
 }
 
-// An emptied target gets the earlier epochs without increments, so their closing entries have the number 1.
+// newEmptiedAfterFailovers makes one failover for each of the backups, and then empties the target "second". That
+// gets the earlier epochs without increments, so their closing entries have the number 1. requireRefilled lets three
+// days pass.
+func newEmptiedAfterFailovers(t *testing.T, backups ...string) (_ *diskSite, requireRefilled func()) {
+	s := newDiskSite(t, "directory", "")
+	require.NoError(t, os.Mkdir("first", 0o750))
+	require.NoError(t, os.Mkdir("second", 0o750))
+	s.upload(2, "second")
+	s.run(0, "backup A -r repo --ship first --ship second")
+	for i, backup := range backups {
+		node := fmt.Sprint("node", i)
+		s.data = node + "/Data.fs"
+		s.blobs = node + "/blobs"
+		require.NoError(t, os.MkdirAll(s.blobs, 0o750))
+		own := fmt.Sprintf("--data %s --blobs %s --from first --node-name %s", s.data, s.blobs, node)
+		s.run(0, "watch --once "+own)
+		s.run(0, "promote "+own)
+		s.swap("repo", "before "+node, node)
+		s.configure(fmt.Sprintf("node-name: %s\ntargets: ['%s', '%s']", node, site.Absolute("first"),
+			site.Absolute("second")))
+		s.after(1, backup)
+	}
+	s.after(1, "backup --full")
+	s.after(1, "backup")
+	fulls := s.fulls("second")
+	s.swap("second", "old", "new")
+
+	return s, func() {
+		for range 3 {
+			s.after(1, "backup")
+		}
+		require.Equal(t, fulls, s.fulls("second"))
+		require.Empty(t, finding.Open(t.Context(), "", backend.Dir("second")).All())
+		for epoch := 1; epoch <= len(backups); epoch++ {
+			entries, _ := filepath.Glob(fmt.Sprintf("second/log/%05d-??????????", epoch))
+			require.Contains(t, string(s.read(entries[len(entries)-1])), `"closed"`, epoch)
+		}
+		s.run(0, "verify -r second")
+		s.requireRecovered("-r second")
+	}
+}
+
 func TestAnEmptiedTargetGetsTheIncrementsWhoseNamesItHasClosed(t *testing.T) {
 	for name, backups := range map[string][]string{
 		"a chain of one entry":         {"backup --full"},
@@ -108,40 +152,34 @@ func TestAnEmptiedTargetGetsTheIncrementsWhoseNamesItHasClosed(t *testing.T) {
 			if name != "a chain through three epochs" {
 				testkit.Long(t, "each row takes seconds")
 			}
-			s := newDiskSite(t, "directory", "")
-			require.NoError(t, os.Mkdir("first", 0o750))
-			require.NoError(t, os.Mkdir("second", 0o750))
-			s.upload(2, "second")
-			s.run(0, "backup A -r repo --ship first --ship second")
-			for i, backup := range backups {
-				node := fmt.Sprint("node", i)
-				s.data = node + "/Data.fs"
-				s.blobs = node + "/blobs"
-				require.NoError(t, os.MkdirAll(s.blobs, 0o750))
-				own := fmt.Sprintf("--data %s --blobs %s --from first --node-name %s", s.data, s.blobs, node)
-				s.run(0, "watch --once "+own)
-				s.run(0, "promote "+own)
-				s.swap("repo", "before "+node, node)
-				s.configure(fmt.Sprintf("node-name: %s\ntargets: ['%s', '%s']", node, site.Absolute("first"),
-					site.Absolute("second")))
-				s.after(1, backup)
-			}
-			s.after(1, "backup --full")
-			s.after(1, "backup")
-			fulls := s.fulls("second")
+			_, requireRefilled := newEmptiedAfterFailovers(t, backups...)
+			requireRefilled()
+		})
+	}
+}
 
-			s.swap("second", "old", "new")
-			for range 3 {
-				s.after(1, "backup")
-			}
-			require.Equal(t, fulls, s.fulls("second"))
-			require.Empty(t, finding.Open(t.Context(), "", backend.Dir("second")).All())
-			for epoch := 1; epoch <= len(backups); epoch++ {
-				entries, _ := filepath.Glob(fmt.Sprintf("second/log/%05d-??????????", epoch))
-				require.Contains(t, string(s.read(entries[len(entries)-1])), `"closed"`, epoch)
-			}
-			s.run(0, "verify -r second")
-			s.requireRecovered("-r second")
+func TestARefillClosesTheEpochsWhereverItWasStopped(t *testing.T) {
+	testkit.Long(t, "each point needs two failovers")
+	for nth, isStopped := int32(1), true; isStopped; nth++ {
+		isStopped = false
+		t.Run(fmt.Sprint(nth), func(t *testing.T) {
+			s, requireRefilled := newEmptiedAfterFailovers(t, "backup", "backup")
+			var points atomic.Int32
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			ctx = crashpoint.With(ctx, func(at string) {
+				isWrite := at == "target emptied" || at == "file replaced" || at == "file kept"
+				if isWrite && points.Add(1) == nth {
+					stop()
+				}
+			})
+
+			s.days++
+			s.later(time.Duration(s.days) * 24 * time.Hour)
+			runUntil(ctx, []string{"zodbrepl", "backup"}, t.Output(), t.Output())
+			isStopped = ctx.Err() != nil
+			require.True(t, isStopped || nth > 5, "the refill has too few points")
+			requireRefilled()
 		})
 	}
 }
