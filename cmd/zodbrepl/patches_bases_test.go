@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -248,7 +249,7 @@ func TestAGapInAnOldBaseIsOneInEachChainOnIt(t *testing.T) {
 	require.Len(t, s.stored("fsz$"), 1)
 }
 
-func TestALostEntryOfABaseGoesWhenThePatchesOnItHaveExpired(t *testing.T) {
+func TestABaseWithALostEntryStaysUntilThePatchesOnItHaveExpired(t *testing.T) {
 	harms := map[string]func(s *packing, entry string){
 		"short": func(s *packing, entry string) { s.damage(entry, func(b []byte) []byte { return b[:len(b)/2] }) },
 		"removed": func(s *packing, entry string) {
@@ -259,18 +260,34 @@ func TestALostEntryOfABaseGoesWhenThePatchesOnItHaveExpired(t *testing.T) {
 			}
 		},
 	}
+	bases := map[string]struct {
+		deltas int
+		entry  string
+	}{
+		"the first full backup":    {2, "01"},
+		"a delta":                  {2, "02"},
+		"the last delta":           {2, "03"},
+		"a patch":                  {2, "04"},
+		"a full backup on its own": {0, "01"},
+		"a patch on its own":       {0, "02"},
+	}
 	for _, kind := range []string{"directory", "encrypted bucket"} {
 		for name, harm := range harms {
-			for _, entry := range testkit.Size([]string{"02"}, []string{"01", "02", "03"}) {
-				t.Run(kind+"/"+name+"/"+entry, func(t *testing.T) {
-					testkit.OneIn(t, 3)
-					s := newPacking(t, kind, 2)
+			for lost, base := range bases {
+				t.Run(kind+"/"+name+"/"+lost, func(t *testing.T) {
+					testkit.OneIn(t, 6)
+					s := newTwoPatches(t, kind, base.deltas)
 					s.run(0, "backup --full A -r repo --ship WRITE")
-					harm(s, s.stored("/log/.*" + entry + "$")[0])
-					files := s.stored(`\.fsz$`)
-					retaining := strings.Fields(s.expand("zodbrepl prune -r READ --keep-last 2"))
-					reviewed(t.Context(), retaining, io.Discard, io.Discard) // it may refuse
-					require.Equal(t, files, s.stored(`\.fsz$`))
+					harm(s, s.stored("/log/.*" + base.entry + "$")[0])
+					s.later(400 * 24 * time.Hour) // a bucket lets a file without an entry go like one in quarantine
+
+					const ofIncrements = `fsz$|/log/`
+					files := s.stored(ofIncrements)
+					for _, age := range []string{"9d", "1d"} { // the policy retains the base, and then only the patch
+						prune := s.expand("zodbrepl prune -r READ --quarantine-age 1d --keep-within " + age)
+						reviewed(t.Context(), strings.Fields(prune), io.Discard, io.Discard) // it may refuse
+						require.Equal(t, files, s.stored(ofIncrements), age)
+					}
 
 					s.run(0, "prune -r READ --keep-last 1")
 					s.requireForms("READ", "W")
@@ -279,6 +296,25 @@ func TestALostEntryOfABaseGoesWhenThePatchesOnItHaveExpired(t *testing.T) {
 			}
 		}
 	}
+}
+
+// newTwoPatches returns a site with a whole backup and a patch, each with some deltas, and a patch of two days later.
+func newTwoPatches(t *testing.T, kind string, deltas int) *packing {
+	s := newPacking(t, kind, 0)
+	for i := range 2 {
+		for range deltas {
+			s.commit(s.data, 2, 50, false)
+			s.backup()
+		}
+		s.pack()
+		require.NoError(t, os.Remove(s.data+".old")) // else the backup makes a delta from it
+		if i == 1 {
+			s.later(48 * time.Hour)
+		}
+		s.backup()
+	}
+	s.requireForms("READ", "Wpp")
+	return s
 }
 
 func TestANameRetainsTheBasesOfItsChain(t *testing.T) {

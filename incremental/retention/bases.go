@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/repo/catalog"
 )
@@ -22,10 +23,33 @@ func (p *prune) findBases(ctx context.Context, c *catalog.Catalog) (err error) {
 
 func baseReason(of repository.Stamp) string { return "base of " + string(of) }
 
-func (o orphans) chain() repository.Stamp { return cmp.Or(o.of, o.incs[0].Stamp) }
+// chainOf returns the stamp by which a patch names the chain of some orphans. If the entry of their full backup is lost,
+// only the next patch has that stamp.
+func (p *prune) chainOf(o orphans) repository.Stamp {
+	first := o.incs[0]
+	if o.of != "" || first.Kind == history.Full {
+		return cmp.Or(o.of, first.Stamp)
+	}
+	_, next := p.chainsAround(first.Entry.Name)
+	if base := p.bases[next]; base != "" && base < first.Stamp {
+		return base
+	}
+	return first.Stamp
+}
 
 func (p *prune) isStayingOrphan(chain repository.Stamp) bool {
-	return slices.ContainsFunc(p.orphans, func(o orphans) bool { return o.stays != "" && o.chain() == chain })
+	return slices.ContainsFunc(p.orphans, func(o orphans) bool { return o.stays != "" && p.chainOf(o) == chain })
+}
+
+// hasBase reports whether a patch that stays rests on a chain from one stamp up to, but not including, another. That
+// chain need not have an entry.
+func (p *prune) hasBase(from, to repository.Stamp) bool {
+	for base := range p.needs {
+		if from <= base && base < to {
+			return true
+		}
+	}
+	return false
 }
 
 // neededByOrphans retains the orphans on which others rest that stay, and returns what all of those need: a repair
@@ -33,7 +57,7 @@ func (p *prune) isStayingOrphan(chain repository.Stamp) bool {
 func (p *prune) neededByOrphans() catalog.Needs {
 	needs := catalog.Needs{}
 	for i, o := range slices.Backward(p.orphans) {
-		chain := o.chain()
+		chain := p.chainOf(o)
 		if o.stays == "" && needs[chain] != "" {
 			p.orphans[i].stays = baseReason(needs[chain])
 		}

@@ -73,7 +73,7 @@ func (p *prune) findStale(ctx context.Context, r *removal) error {
 	newest := p.past.Increments[len(p.past.Increments)-1].Stamp
 	for _, file := range p.repo.Unpublished(ctx, p.chains) { // a stale master has lost the race for their entries
 		if old[file] != nil && !p.past.Mentions(file) && repository.StampOf(file) < newest &&
-			p.unlisted[repository.StampOf(file)] == "" {
+			p.unlisted[repository.StampOf(file)] == "" && !p.mayHaveLostItsEntry(file) {
 			expire(file)
 		}
 	}

@@ -110,6 +110,7 @@ func (p *prune) decide(ctx context.Context, held map[repository.Stamp][]string) 
 		}
 		p.res.Chains = append(p.res.Chains, d)
 	}
+	p.needs = needs
 	slices.Reverse(p.res.Chains)
 	slices.Reverse(p.abridged)
 	for _, o := range p.orphans {

@@ -33,13 +33,26 @@ func (p *prune) findDamagedEntries() error {
 // refuseRetainedDamage returns the problem of a damaged entry that may belong to an increment which stays.
 func (p *prune) refuseRetainedDamage() error {
 	for i, name := range p.damagedEntries {
-		from, to := p.chainsAround(name)
-		stays := func(c PrunedChain) bool { return from <= c.Chain && c.Chain < to && c.Removed < c.Increments }
-		if to <= from || slices.ContainsFunc(p.res.Chains, stays) || !p.hasExpired(from, to) {
+		if p.mayStay(p.chainsAround(name)) {
 			return p.past.Problems[i]
 		}
 	}
 	return nil
+}
+
+// mayStay reports whether an increment without a usable entry may be needed. from and to are from chainsAround.
+func (p *prune) mayStay(from, to repository.Stamp) bool {
+	stays := func(c PrunedChain) bool { return from <= c.Chain && c.Chain < to && c.Removed < c.Increments }
+	return to <= from || slices.ContainsFunc(p.res.Chains, stays) || p.hasBase(from, to) || !p.hasExpired(from, to)
+}
+
+// mayHaveLostItsEntry reports whether a data file lies where the log has a gap, and would stay if it had an entry.
+func (p *prune) mayHaveLostItsEntry(file string) bool {
+	stamp := repository.StampOf(file)
+	return slices.ContainsFunc(p.past.Listing.Holes(), func(hole history.Range) bool {
+		from, to := p.chainsAround(hole.First)
+		return from <= stamp && (to == "" || stamp < to) && p.mayStay(from, to)
+	})
 }
 
 // chainsAround returns the last chain that begins before an entry, and the next full backup; "" if there is none. That

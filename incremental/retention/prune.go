@@ -305,7 +305,8 @@ type prune struct {
 	history  []part                    // of chains, as a recovery orders them
 	decisive map[repository.Stamp]bool // see catalog.Catalog
 	bases    catalog.Bases
-	skims    bool // no increment is read
+	needs    catalog.Needs // of the chains and orphans that stay
+	skims    bool          // no increment is read
 
 	proven   []repository.Stamp // the newest chains, once they are verified
 	heirs    []repository.Stamp // see proveHeirs

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/zodb/patch"
 )
@@ -28,10 +29,12 @@ func BasesOf(past *repository.Past) Bases {
 	return b
 }
 
-// Bases is BasesOf, also for patches whose entries are lost. Only their first bytes show those, which it reads.
+// Bases is BasesOf, also for patches whose entries are lost. Their first bytes show those, which it reads, or else the
+// patches on them.
 func (c *Catalog) Bases(ctx context.Context) (Bases, error) {
 	b := BasesOf(c.Past)
 	if !backend.AbilitiesOf(c.Source()).Has(backend.CanAppend) { // it has no .dat that could stand in for an entry
+		b.addUnlogged(c.Past)
 		return b, nil
 	}
 	for i, chain := range c.Stored {
@@ -46,6 +49,21 @@ func (c *Catalog) Bases(ctx context.Context) (Bases, error) {
 		}
 	}
 	return b, nil
+}
+
+// addUnlogged adds the bases that have lost the entry of their full backup, if the patch on one counts it as a patch.
+// Such a base rests on the chain before it.
+func (b Bases) addUnlogged(past *repository.Past) {
+	var last repository.Stamp // the latest full backup with an entry
+	for _, inc := range past.Increments {
+		if inc.Kind != history.Full {
+			continue
+		}
+		if base := inc.Base(); last != "" && last < base && inc.Entry.Data.Patch.Depth > 1 {
+			b[base] = last
+		}
+		last = inc.Stamp
+	}
 }
 
 // Baseless returns the abridged chains that are not in Stored, because their bases are incomplete. Nothing there would
