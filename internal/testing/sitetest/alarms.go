@@ -128,6 +128,9 @@ func (s *site) calmDown() (problems []string) {
 
 // requireCauses is the end of calm.
 func (s *site) requireCauses() (problems []string) {
+	if s.hasJustBegunAChain() && s.surplus() != nil { // that has let chains expire since the last prune
+		s.pass(day)
+	}
 	s.forgetExpired()
 	problems, causes := s.problems(), s.causes()
 	for _, problem := range problems {
@@ -143,6 +146,13 @@ func (s *site) requireCauses() (problems []string) {
 		s.isDisturbed = s.fullDisk != "" || s.down != ""
 	}
 	return problems
+}
+
+// hasJustBegunAChain reports whether the master's last backup was a full one, which has become due on an idle site.
+func (s *site) hasJustBegunAChain() bool {
+	all := s.increments(s.master + repository)
+	last := all[len(all)-1]
+	return last.Content.Start == 0 && time.Since(last.Created) < time.Hour
 }
 
 func textsOf(causes []cause) (texts []string) {

@@ -97,6 +97,7 @@ func (s *site) observe() {
 			}
 		}
 	}
+	s.renewClaims(was)
 	for path := range s.files {
 		if strings.Contains(path, "/pruned/") {
 			if m := prunedPath.FindStringSubmatch(path); m != nil {
@@ -120,6 +121,18 @@ func (s *site) observe() {
 	s.requireSources(was)
 	s.requireBases()
 	s.requireReserve(was)
+}
+
+// renewClaims is for increments that were given up as lost, and that the audit has restored. A host that becomes the
+// master again may still have them.
+func (s *site) renewClaims(was map[string]file) {
+	for path, c := range s.claims {
+		isBack := was[path].decoded == nil && s.holds(s.files[path], c.needs[c.name])
+		if c.isOver && c.Content != nil && isBack && !s.isMarked(c) {
+			c.isOver = false
+			s.claims[path] = c
+		}
+	}
 }
 
 // hasGivenWay reports whether a closing entry has been replaced by the increment of its name. A new disk has the
