@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -100,7 +101,7 @@ func withOtherHash(entry []byte) []byte {
 	return entry
 }
 
-// newEmptiedAfterFailovers makes one failover for each of the backups, and then empties the target "second". That
+// newEmptiedAfterFailovers makes one failover for each list of commands, and then empties the target "second". That
 // gets the earlier epochs without increments, so their closing entries have the number 1. requireRefilled lets three
 // days pass.
 func newEmptiedAfterFailovers(t *testing.T, backups ...string) (_ *diskSite, requireRefilled func()) {
@@ -120,7 +121,9 @@ func newEmptiedAfterFailovers(t *testing.T, backups ...string) (_ *diskSite, req
 		s.swap("repo", "before "+node, node)
 		s.configure(fmt.Sprintf("node-name: %s\ntargets: ['%s', '%s']", node, site.Absolute("first"),
 			site.Absolute("second")))
-		s.after(1, backup)
+		for command := range strings.SplitSeq(backup, "; ") {
+			s.after(1, command)
+		}
 	}
 	s.after(1, "backup --full")
 	s.after(1, "backup")
@@ -138,15 +141,20 @@ func newEmptiedAfterFailovers(t *testing.T, backups ...string) (_ *diskSite, req
 			require.Contains(t, string(s.read(entries[len(entries)-1])), `"closed"`, epoch)
 		}
 		s.run(0, "verify -r second")
+		require.NotContains(t, s.run(0, "repair -r second --from first"), "log/")
 		s.requireRecovered("-r second")
 	}
 }
+
+// fullAfterPruned leaves an epoch whose first entry after the promotion is a full backup with the number 2.
+const fullAfterPruned = "backup; backup --full; prune -r first --keep-last 1; prune -r second --keep-last 1"
 
 func TestAnEmptiedTargetGetsTheIncrementsWhoseNamesItHasClosed(t *testing.T) {
 	for name, backups := range map[string][]string{
 		"a chain of one entry":         {"backup --full"},
 		"a chain through three epochs": {"backup", "backup"},
 		"a chain that ends in between": {"backup", "backup --full"},
+		"a chain after a pruned one":   {fullAfterPruned, "backup"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "a chain through three epochs" {
@@ -160,26 +168,28 @@ func TestAnEmptiedTargetGetsTheIncrementsWhoseNamesItHasClosed(t *testing.T) {
 
 func TestARefillClosesTheEpochsWhereverItWasStopped(t *testing.T) {
 	testkit.Long(t, "each point needs two failovers")
-	for nth, isStopped := int32(1), true; isStopped; nth++ {
-		isStopped = false
-		t.Run(fmt.Sprint(nth), func(t *testing.T) {
-			s, requireRefilled := newEmptiedAfterFailovers(t, "backup", "backup")
-			var points atomic.Int32
-			ctx, stop := context.WithCancel(t.Context())
-			defer stop()
-			ctx = crashpoint.With(ctx, func(at string) {
-				isWrite := at == "target emptied" || at == "file replaced" || at == "file kept"
-				if isWrite && points.Add(1) == nth {
-					stop()
-				}
-			})
+	writes := []string{"target emptied", "file replaced", "file kept", "closing hole marked"}
+	for name, first := range map[string]string{"a delta": "backup", "a full backup": fullAfterPruned} {
+		for nth, isStopped := int32(1), true; isStopped; nth++ {
+			isStopped = false
+			t.Run(fmt.Sprint(name, "/", nth), func(t *testing.T) {
+				s, requireRefilled := newEmptiedAfterFailovers(t, first, "backup")
+				var points atomic.Int32
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				ctx = crashpoint.With(ctx, func(at string) {
+					if slices.Contains(writes, at) && points.Add(1) == nth {
+						stop()
+					}
+				})
 
-			s.days++
-			s.later(time.Duration(s.days) * 24 * time.Hour)
-			runUntil(ctx, []string{"zodbrepl", "backup"}, t.Output(), t.Output())
-			isStopped = ctx.Err() != nil
-			require.True(t, isStopped || nth > 5, "the refill has too few points")
-			requireRefilled()
-		})
+				s.days++
+				s.later(time.Duration(s.days) * 24 * time.Hour)
+				runUntil(ctx, []string{"zodbrepl", "backup"}, t.Output(), t.Output())
+				isStopped = ctx.Err() != nil
+				require.True(t, isStopped || nth > 5, "the refill has too few points")
+				requireRefilled()
+			})
+		}
 	}
 }

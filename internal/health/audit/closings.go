@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/health/heal"
 )
 
 // A copy that is filled anew gets the earlier epochs without their increments, each closed at the number 1. When the
@@ -28,6 +29,20 @@ func (s *survey) isClosedAt(ctx context.Context, name history.Name) bool {
 // hasEntry reports whether the copy has a file for the entry of a chain, in whatever state.
 func (s *survey) hasEntry(ctx context.Context, name history.Name) bool {
 	return s.size(name.Path()) != absent && !s.isClosedAt(ctx, name)
+}
+
+// putBack adds the entry of a vanished chain. A closing entry right before a full backup would pass for a damaged
+// increment, since that backup records another hash for it.
+func (s *survey) putBack(ctx context.Context, h *heal.Run, e history.Record) error {
+	if e.Kind == history.Full && e.Previous != nil && s.isClosedAt(ctx, e.Previous.Name) {
+		if err := h.RemoveClosing(ctx, e.Previous.Name); err != nil {
+			return err
+		}
+	}
+	if s.isClosedAt(ctx, e.Name) {
+		return h.ReplaceClosing(ctx, e)
+	}
+	return h.AddEntry(ctx, e)
 }
 
 // closeEpochs closes the earlier epochs that end with an increment, so that a former master cannot continue them. It

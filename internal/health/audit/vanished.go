@@ -152,11 +152,7 @@ func (r *run) restoreChain(ctx context.Context, was auditstate.Reach, s *survey)
 			continue
 		}
 		for _, e := range slices.Backward(entries) {
-			add := r.healer(c.Place).AddEntry
-			if s.isClosedAt(ctx, e.Name) {
-				add = r.healer(c.Place).ReplaceClosing
-			}
-			if err := add(ctx, e); err != nil {
+			if err := s.putBack(ctx, r.healer(c.Place), e); err != nil {
 				return err
 			}
 			r.restored(e.Name.Path())

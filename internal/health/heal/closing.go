@@ -8,6 +8,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/sys/crashpoint"
 )
 
 // closingEntry writes the entry that closes an epoch anew, if it is damaged. It returns the new entry, or the zero
@@ -67,6 +69,27 @@ func (r *Run) CloseAfter(ctx context.Context, head history.Ref, promoted *histor
 // ReplaceClosing puts back an entry that the repository is known to have had, where its epoch has been closed since.
 func (r *Run) ReplaceClosing(ctx context.Context, e history.Record) error {
 	return r.write(ctx, e.Name.Path(), e.Bytes)
+}
+
+// RemoveClosing removes the entry that has closed an epoch, because increments of that epoch are about to follow it. It
+// does nothing if the name holds another entry, or none. A crash leaves:
+//
+//	"closing hole marked"   the mark of a hole that is not there yet
+func (r *Run) RemoveClosing(ctx context.Context, name history.Name) error {
+	return r.locked(ctx, func() error {
+		e, err := readEntry(ctx, r.Place, name)
+		if IsLost(err) || err == nil && e.Kind != history.Closed {
+			return nil
+		} else if err != nil {
+			return err
+		}
+
+		if err := repository.MarkHole(ctx, r.Place, e.Previous.Name); err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		crashpoint.At(ctx, "closing hole marked")
+		return r.Place.Remove(ctx, name.Path())
+	})
 }
 
 // headBefore returns the entry before a closing one, or the zero Ref if no copy knows it.
