@@ -85,10 +85,11 @@ func (r *run) compare(ctx context.Context, seen observation, isSuspect bool) (c 
 	// The hashes of such a chain vouch for its damage. If no finding says that it is still there, it was repaired.
 	isSuspect = isSuspect || m.isInherited() && (r.Full || r.isDue(at) || seen.broken != "" || !wasAltered)
 	applied := r.findApplied(ctx, at)
-	c, err = r.compareBytes(ctx, seen, seen.source, isSuspect || applied != nil)
+	healing := r.healingToTry(ctx, seen)
+	c, err = r.compareBytes(ctx, seen, seen.source, isSuspect || applied != nil || healing != "")
 	c.marks, c.wasAltered, c.isPartial = m, wasAltered, m.isPartial || at.isUnread
 	if err == nil {
-		err = r.compareEarlier(ctx, seen, &c)
+		err = r.compareEarlier(ctx, seen, &c, healing)
 	}
 	if err == nil {
 		err = r.compareApplied(ctx, seen, applied, &c)

@@ -2,6 +2,7 @@ package incremental
 
 import (
 	"context"
+	"fmt"
 	"path"
 	"slices"
 
@@ -11,7 +12,9 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/internal/repo/hintfacts"
 )
 
 // A damaged chain must not keep Data.fs from a full backup. But the hashes of that backup vouch for any damage in
@@ -81,11 +84,33 @@ func (r *run) recordUncompared(ctx context.Context, c *comparison, cause error) 
 	r.dir.Found(ctx, finding.UncomparedData, finding.Broad, r.Repository.Path(c.earlier.Path()), err)
 }
 
+// healingToTry identifies the last healing of the repository, if that may have made a missing comparison possible, and
+// otherwise returns "". The comparison reads all of Data.fs, so it is tried once for each healing.
+func (r *run) healingToTry(ctx context.Context, seen observation) string {
+	_, isMissing := r.uncompared(finding.Broad)
+	isDamaged := seen.broken != "" || r.dir.Knows(finding.DamagedRepository) || r.dir.Knows(finding.AlteredData)
+	if !isMissing || isDamaged || r.Full || r.Replaced {
+		return ""
+	}
+	healings := auditstate.OfOwn(r.Repository).Healings(ctx, r.now)
+	if len(healings) == 0 {
+		return ""
+	}
+	last := healings[len(healings)-1]
+	if id := fmt.Sprint(last.At.Unix(), "/", last.Files); id != hintfacts.TriedHealing(r.dir.Hint) {
+		return id
+	}
+	return ""
+}
+
 // compareEarlier makes up for the comparison, if Data.fs has just proved equal to the newest chain. After damage that
-// chain must end, since it has the damage too.
-func (r *run) compareEarlier(ctx context.Context, seen observation, c *comparison) error {
+// chain must end, since it has the damage too. healing is from healingToTry.
+func (r *run) compareEarlier(ctx context.Context, seen observation, c *comparison, healing string) error {
 	if c.likeness != continuity.Intact || r.Replaced {
 		return nil
+	}
+	if healing != "" {
+		hintfacts.SetTriedHealing(&r.dir.Hint, healing)
 	}
 	known, _ := r.uncompared(finding.Broad)
 	earlier, err := history.ParseName(path.Base(known.Subject))

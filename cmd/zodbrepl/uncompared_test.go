@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/testing/testkit"
 )
 
@@ -56,6 +59,54 @@ func TestAFullBackupThatWasNotComparedIsNotForgotten(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestAComparisonIsMadeUpOnceTheAuditHasHealedTheChain(t *testing.T) {
+	for name, c := range map[string]struct {
+		isDamaged, isPacked bool
+		code                int
+	}{"a sound Data.fs": {}, "a packed one": {isPacked: true}, "a damaged one": {isDamaged: true, code: 4}} {
+		t.Run(name, func(t *testing.T) {
+			s := newOffsite(t, "directory")
+			s.configure("targets: ['WRITE']")
+			for i := range filestorage.OID(4) {
+				s.upload(2+i%2, "more")
+				s.run(0, "backup")
+			}
+			require.NoError(t, os.Remove("repo/log/00001-0000000002"))
+			if c.isDamaged {
+				require.NoError(t, os.WriteFile(s.data, misspelt(s.read(s.data)), 0o640))
+			}
+			require.NoError(t, os.Rename(s.dir, "away"))
+			require.Contains(t, s.run(1, "backup --full"), "cannot be compared")
+			require.NoError(t, os.Rename("away", s.dir))
+
+			s.later(24 * time.Hour)
+			require.Contains(t, s.run(0, "backup"), "files were restored")
+			require.Contains(t, s.run(1, "check"), "was not compared")
+			if c.isPacked {
+				g, err := fixtures.Open(s.data, fixtures.Options{NoSync: true})
+				require.NoError(t, err)
+				require.NoError(t, errors.Join(g.Pack(g.LastTID()), g.Close()))
+				s.run(0, "backup")
+			}
+			s.run(c.code, "backup")
+			require.NotContains(t, s.run(min(c.code, 2), "check"), "was not compared")
+		})
+	}
+}
+
+func TestAHealingThatDoesNotHelpCostsOneComparison(t *testing.T) {
+	s, _, _ := uncomparedSite(t, 2, false)
+	_, err := auditstate.OfOwn("repo").AddHealing(t.Context(), auditstate.Healing{At: time.Now(), Files: 1}, time.Now())
+	require.NoError(t, err)
+	findings, err := filepath.Glob("repo/findings/damaged-repository.*")
+	require.NoError(t, err)
+	for _, name := range findings {
+		require.NoError(t, os.Remove(name))
+	}
+	require.Contains(t, s.run(0, "backup -v"), "comparing Data.fs with all")
+	require.NotContains(t, s.run(0, "backup -v"), "comparing Data.fs with all")
 }
 
 func TestAComparisonThatStaysImpossibleCanBeGivenUp(t *testing.T) {

@@ -11,6 +11,7 @@ const (
 	keyBridgeTarget  = "target"            // in hints/bridge
 	keyDirectoryTime = "directory"         // in hints/source
 	keyFailedSearch  = "asked-for-applied" // in the hint of this host's backups
+	keyTriedHealing  = "compared-after"    // in the same hint
 )
 
 // BridgeTarget returns the name of the target for which a shipment has requested a full backup.
@@ -37,3 +38,10 @@ func SetFailedSearch(h *hints.Hint, search string) { h.SetReason(keyFailedSearch
 
 // ClearFailedSearch lets the next backup search for the applied chain again.
 func ClearFailedSearch(h *hints.Hint) { h.SetReason(keyFailedSearch, "") }
+
+// TriedHealing identifies the last healing of the repository after which a backup has tried to compare Data.fs with an
+// earlier chain. It returns "" if there is none.
+func TriedHealing(h hints.Hint) string { return h.Told[keyTriedHealing] }
+
+// SetTriedHealing records that healing.
+func SetTriedHealing(h *hints.Hint, healing string) { h.SetReason(keyTriedHealing, healing) }
