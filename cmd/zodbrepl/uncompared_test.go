@@ -98,7 +98,8 @@ func TestAComparisonIsMadeUpOnceTheAuditHasHealedTheChain(t *testing.T) {
 
 func TestAHealingThatDoesNotHelpCostsOneComparison(t *testing.T) {
 	s, _, _ := uncomparedSite(t, 2, false)
-	_, err := auditstate.OfOwn("repo").AddHealing(t.Context(), auditstate.Healing{At: time.Now(), Files: 1}, time.Now())
+	healing := auditstate.Healing{At: time.Now(), Files: 1}
+	_, err := auditstate.OfOwn("repo").AddHealing(t.Context(), healing, healing.At)
 	require.NoError(t, err)
 	findings, err := filepath.Glob("repo/findings/damaged-repository.*")
 	require.NoError(t, err)

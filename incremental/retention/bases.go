@@ -23,8 +23,8 @@ func (p *prune) findBases(ctx context.Context, c *catalog.Catalog) (err error) {
 
 func baseReason(of repository.Stamp) string { return "base of " + string(of) }
 
-// chainOf returns the stamp by which a patch names the chain of some orphans. If the entry of their full backup is lost,
-// only the next patch has that stamp.
+// chainOf returns the stamp by which a patch names the chain of some orphans. If the entry of their full backup is
+// lost, only the next patch has that stamp.
 func (p *prune) chainOf(o orphans) repository.Stamp {
 	first := o.incs[0]
 	if o.of != "" || first.Kind == history.Full {

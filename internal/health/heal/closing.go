@@ -71,8 +71,8 @@ func (r *Run) ReplaceClosing(ctx context.Context, e history.Record) error {
 	return r.write(ctx, e.Name.Path(), e.Bytes)
 }
 
-// RemoveClosing removes the entry that has closed an epoch, because increments of that epoch are about to follow it. It
-// does nothing if the name holds another entry, or none. A crash leaves:
+// RemoveClosing removes the entry that has closed an epoch, because increments of that epoch are about to follow it.
+// It does nothing if the name holds another entry, or none. A crash leaves:
 //
 //	"closing hole marked"   the mark of a hole that is not there yet
 func (r *Run) RemoveClosing(ctx context.Context, name history.Name) error {

@@ -68,6 +68,10 @@ var facts = []struct {
 	set:    func(h *hints.Hint) { SetDirectoryTime(h, noon) },
 	holds:  func(h hints.Hint) bool { return !SetDirectoryTime(&h, noon) },
 }, {
+	stored: `"compared-after":"1772323200/3"`,
+	set:    func(h *hints.Hint) { SetTriedHealing(h, "1772323200/3") },
+	holds:  func(h hints.Hint) bool { return TriedHealing(h) == "1772323200/3" },
+}, {
 	stored: `"asked-for-applied":"2 1772323200 [/mnt/vault] []"`,
 	set:    func(h *hints.Hint) { SetFailedSearch(h, "2 1772323200 [/mnt/vault] []") },
 	holds:  func(h hints.Hint) bool { return FailedSearch(h) == "2 1772323200 [/mnt/vault] []" },
