@@ -108,8 +108,9 @@ func (h history) beginChain() position {
 	return h.newestChain(directory)
 }
 
-// requireHealed fails if a copy is missing a file that the master can read in another one.
+// requireHealed fails if a copy is missing a file that its policy retains, and that the master can read elsewhere.
 func (h history) requireHealed(where string) {
+	h.forgetExpired() // a bucket that denies deletions has had such chains
 	for _, n := range h.harmed(where) {
 		h.judge(n, removed, byAudit)
 	}
