@@ -71,6 +71,7 @@ func (s *site) settle(injuries ...injury) {
 	if slices.ContainsFunc(injuries, func(i injury) bool { return i.where == s.standby+live }) {
 		s.pass(time.Minute) // one of the skipped backups would learn that the standby is whole again
 	}
+	s.forgetExpired() // a prune between the operator's steps may have removed the rest of a chain
 	s.requireWhole()
 	s.isDisturbed, s.expendable = false, nil
 }
