@@ -104,6 +104,7 @@ func (s *site) requireSilence(job string, code int, printed string) {
 	if s.missedExchange == s.master && restored.MatchString(printed) {
 		printed = restored.ReplaceAllString(printed, "")
 		s.missedExchange = ""
+		s.harmedAt[directory] = append(s.harmedAt[directory], time.Now()) // it counts towards repeated damage
 	}
 	if s.hasOrphans {
 		printed = orphans.ReplaceAllString(printed, "")
