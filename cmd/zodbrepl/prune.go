@@ -137,6 +137,9 @@ func runPrune(ctx context.Context, o *pruneOptions, out *ui.Console) error {
 	p.Veto = o.veto(place, p, p.Log)
 	res, err := retention.Prune(ctx, place, p)
 	done()
+	if err == nil {
+		o.notePruned(ctx, place, res)
+	}
 	if o.brief && errors.Is(err, retention.ErrMayNotDelete) { // prune-targets is one setting for all targets
 		p.Log.Info("this account may not delete: the target is left to a prune on another host", "target", place)
 		return nil

@@ -13,8 +13,10 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/health/audit"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
@@ -74,7 +76,7 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 		whole := o.DB.Whole()
 		v := survivors{db: o.DB, targets: o.targets, pruned: o.DB.Repository, place: place}
 		v.policy = auditPolicy(&o.Common)
-		v.own = cmp.Or(o.origin, whole.Repository, v.pruned)
+		v.own = o.ownRepository()
 		repo := backend.Dir(v.own.Local())
 		if repo == "" || v.own != o.origin && !audit.BacksUpInto(repo) {
 			return nil
@@ -100,6 +102,29 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 			}
 		}
 		return v.veto(ctx, goes, last)
+	}
+}
+
+// ownRepository returns this host's repository of the database that is pruned. If that is unknown, it is the pruned
+// copy itself.
+func (o *pruneOptions) ownRepository() site.Address {
+	return cmp.Or(o.origin, o.DB.Whole().Repository, o.DB.Repository)
+}
+
+// notePruned tells this host's audit which chains a prune has removed from a copy. After a failure or a crash, the
+// next audit learns that from the copy.
+func (o *pruneOptions) notePruned(ctx context.Context, place backend.Source, res retention.Result) {
+	var removed []repository.Stamp
+	for _, c := range res.Chains {
+		if c.Removed == c.Increments {
+			removed = append(removed, c.Chain)
+		}
+	}
+	if res.DryRun || len(removed) == 0 {
+		return
+	}
+	if repo := backend.Dir(o.ownRepository().Local()); repo != "" {
+		_ = auditstate.Of{Repository: repo, Copy: place.String()}.ForgetPruned(ctx, removed)
 	}
 }
 

@@ -121,6 +121,14 @@ func (o Of) NoteChain(ctx context.Context, log *history.Log, head history.Ref) e
 	return o.ReplaceReaches(ctx, slices.DeleteFunc(known, stays), []Reach{r})
 }
 
+// ForgetPruned is for the chains that a prune has removed. Its marks tell the audit the same, but they are lost if the
+// copy is emptied first.
+func (o Of) ForgetPruned(ctx context.Context, chains []repository.Stamp) error {
+	known, err := o.Reaches(ctx)
+	stays := func(r Reach) bool { return !slices.Contains(chains, r.Stamp) }
+	return cmp.Or(o.ReplaceReaches(ctx, slices.DeleteFunc(known, stays), nil), err)
+}
+
 // ForgetChains is for a copy that is begun anew on purpose.
 func (o Of) ForgetChains(ctx context.Context) error {
 	all, err := o.Reaches(ctx)
