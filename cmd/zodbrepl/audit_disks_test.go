@@ -160,6 +160,31 @@ func TestADiskHasLostOnlyWhatItOnceHad(t *testing.T) {
 	s.run(0, "check")
 }
 
+func TestAnEmptiedTargetHasNotLostWhatWasPrunedSinceItsAudit(t *testing.T) {
+	for name, prune := range map[string]string{
+		"by hand":        "prune -r WRITE --keep-within 14d",
+		"after a backup": "backup --prune-targets",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newDiskSite(t, "directory", "targets: ['WRITE']\nkeep-within: 14d")
+			s.mount(s.dir)
+			s.after(0, "backup")
+			s.after(1, "backup") // no record tells that the chain ends so early
+			s.after(10, "backup --full")
+			s.after(10, "backup")
+			s.run(0, "prune")
+			s.run(0, prune)
+			require.Len(t, s.fulls(s.dir), 1)
+
+			s.swap(s.dir, "lost", "empty")
+			for range 3 {
+				require.NotContains(t, s.after(1, "backup"), "vanished")
+			}
+			s.run(0, "check")
+		})
+	}
+}
+
 func TestEachDiskHasItsOwnVerification(t *testing.T) {
 	s := newRotation(t)
 	isVerified := func() bool {
@@ -291,6 +316,14 @@ func TestAnEmptyTargetOnAnUnknownFileSystemMayBeUnmounted(t *testing.T) {
 				require.Contains(t, s.run(1, "check"), "when the former disk is back")
 			}
 			if isMountedAgain {
+				require.Contains(t, s.run(1, "check"), "move the files out of the mount point")
+				s.swap(s.dir, "moved", "disk")
+				s.after(0, "backup")
+				s.run(0, "check")
+
+				s.swap(s.dir, "disk", "below")
+				s.after(1, "backup")
+				require.Contains(t, s.run(1, "check"), "when the former disk is back", "a second outage")
 				s.swap(s.dir, "below", "disk")
 				s.after(0, "backup")
 			} else {

@@ -23,9 +23,10 @@ func Unmounted(point, record string) Kind {
 
 // Emptied is the kind of a target that a backup has found empty. record is as for RepeatedDamage.
 func Emptied(record string, mayBeUnmounted bool) Kind {
-	end := "the next daily audit ends this warning if the target is complete"
+	end := fault.Text("the next daily audit ends this warning if the target is complete")
 	if mayBeUnmounted {
-		end = "this warning ends when the former disk is back, or after 30 days"
+		end = fault.Text("if it is not mounted, move the files out of the mount point first, or a later outage goes " +
+			"unnoticed\nthis warning ends when the former disk is back, or after 30 days")
 	}
 	return kind(Warning, fault.Stepf("check its mount, or find out what has emptied it\n%s; to clear it now: rm %s",
 		end, fault.Quote(record)))
