@@ -95,7 +95,7 @@ func (s *site) requireBases() {
 	}
 	for where := range s.patched {
 		for _, c := range s.increments(where) {
-			if _, err := s.stack(c); s.hasPatch(c) && err != nil {
+			if _, err := s.stack(c); s.hasPatch(c) && err != nil && !s.isGone(c) {
 				s.fail("patches: %s has no base: %v", where+c.Content.File, err)
 			}
 		}
@@ -165,12 +165,12 @@ func (s *site) leastAge(c claim) time.Duration {
 	return all[len(all)-1].Created.Sub(c.Created) - pauses[len(pauses)-1] + pauses[len(pauses)-2]
 }
 
-// isGone reports whether a copy has neither the entry nor the data file of an increment. In a bucket, a file
-// without an entry counts as quarantined once the rest of its chain is pruned.
+// isGone reports whether a copy has neither the entry nor the data file of an increment. In a bucket that is
+// pruned, a file without an entry counts as quarantined once the rest of its chain is gone.
 func (s *site) isGone(c claim) bool {
 	isOfChain := func(o claim) bool { return o.name != c.name && o.Content.Full == c.Content.Full }
 	return s.files[c.where+c.name].decoded == nil && (s.files[c.where+c.Content.File].decoded == nil ||
-		c.where == bucket && !slices.ContainsFunc(s.increments(bucket), isOfChain))
+		c.where == bucket && s.policy == nil && !slices.ContainsFunc(s.increments(bucket), isOfChain))
 }
 
 // giveUp ends the claims to expendable entries after the steps. No mark names an entry that was lost before a prune.
