@@ -120,7 +120,7 @@ func (s *followedSite) flip(key string) {
 }
 
 func TestVerifyOnAStandbyReadsABucketWithinMaxDownload(t *testing.T) {
-	for _, chains := range []int{2, testkit.Size(4, 10)} {
+	for _, chains := range []int{2, 10}[:testkit.Size(1, 2)] {
 		t.Run(fmt.Sprint(chains, " chains"), func(t *testing.T) {
 			s := newFollowedSite(t, chains)
 			s.isReadOnly = true

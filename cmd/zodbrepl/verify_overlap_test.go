@@ -193,10 +193,10 @@ func eachOverlap(t *testing.T, jobs []string, stride int,
 
 func TestAJobDuringAnExaminationCausesNoReport(t *testing.T) {
 	eachOverlap(t, []string{prunesOfBoth, "commit; backup", "pack", "pack; commit; backup; " + prunesOfBoth,
-		"repozo -B -F -z -k -f a/Data.fs -r repo"}, testkit.Size(60, 5), (*overlaps).jobInside)
+		"repozo -B -F -z -k -f a/Data.fs -r repo"}, testkit.Size(120, 5), (*overlaps).jobInside)
 }
 
 func TestAnExaminationDuringAJobReportsNothing(t *testing.T) {
-	eachOverlap(t, []string{prunesOfBoth, "commit; backup", "pack; commit; backup"}, testkit.Size(60, 5),
+	eachOverlap(t, []string{prunesOfBoth, "commit; backup", "pack; commit; backup"}, testkit.Size(120, 5),
 		(*overlaps).examinationInside)
 }
