@@ -16,7 +16,7 @@ import (
 
 // bridgeNote is the hint that names a target which cannot continue the newest chain. If it is lost, the next shipment
 // writes it again.
-const bridgeNote = "bridge"
+const bridgeNote = hintfacts.BridgeHint
 
 // askForFull makes Bridge ask for a full backup, and returns the error of the verdict.
 func (s *shipment) askForFull(ctx context.Context, v history.Verdict) error {

@@ -3,8 +3,6 @@ package transport
 import (
 	"context"
 	"errors"
-	"fmt"
-	"hash/fnv"
 	"log/slog"
 	"sync"
 
@@ -70,7 +68,7 @@ type shipment struct {
 func (s *shipment) ship(ctx context.Context) error {
 	// Lock the target against other runs of this host, and open it.
 	id := hashOf(TargetName(s.where))
-	lock, err := backend.LockFile(s.Repository.Path("zodbrepl.ship-"+id+".lock"), "target "+s.where)
+	lock, err := backend.LockFile(s.Repository.Path(hintfacts.ShipLock(TargetName(s.where))), "target "+s.where)
 	if err != nil {
 		return err
 	}
@@ -277,8 +275,4 @@ func warnIf(isNew bool) slog.Level {
 }
 
 // hashOf returns a short name for a long one.
-func hashOf(name string) string {
-	h := fnv.New64a()
-	h.Write([]byte(name))
-	return fmt.Sprintf("%016x", h.Sum64())
-}
+func hashOf(name string) string { return hintfacts.ID(name) }

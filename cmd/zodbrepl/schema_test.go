@@ -24,6 +24,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/health/retire"
 	"zodbrepl/restore"
 	"zodbrepl/restore/export"
 	"zodbrepl/restore/handover"
@@ -71,6 +72,7 @@ var documents = map[string][]any{
 	"recover":  {restore.RecoverResult{}},
 	"rejoin":   {rejoin.Result{}},
 	"repair":   {repairDocument{}},
+	"retire":   {retire.Result{}},
 	"show":     {browse.Object{}},
 	"role":     {monitor.RoleReport{}},
 	"serve":    {monitor.Sites{}},

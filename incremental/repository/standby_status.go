@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/internal/repo/standbyfile"
 	"zodbrepl/internal/text/strictjson"
 )
 
@@ -107,7 +109,7 @@ func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []St
 	for i, e := range entries {
 		if i == maxStandbyStatuses {
 			return nil, nil, fault.New(fault.Corrupt, "%s: more than %d files", fault.Path(src, layout.StandbyDir), i).
-				Remedy("remove the status files of standbys that no longer exist")
+				Remedy("retire the standbys that no longer exist; the command retire lists them for any unknown name")
 		}
 		if _, err := uuid.Parse(e.Name()); err != nil {
 			continue // a temporary file
@@ -116,6 +118,7 @@ func ReadStandbyStatuses(ctx context.Context, src backend.Source) (statuses []St
 		switch {
 		case ctx.Err() != nil:
 			return nil, nil, ctx.Err()
+		case errors.Is(err, standbyfile.ErrRetired):
 		case err != nil:
 			problems = append(problems, Problem{layout.StandbyDir + "/" + e.Name(), err})
 		default:
@@ -135,6 +138,9 @@ func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a St
 	if format := strictjson.Format(b); format > StandbyStatusFormat {
 		return a, fault.Later(fault.Corrupt, "a standby status", format, StandbyStatusFormat)
 	}
+	if standbyfile.IsRetired(b) {
+		return a, standbyfile.ErrRetired
+	}
 	if err = strictjson.DecodeKnown(b, &a); err == nil {
 		err = a.validate()
 	}
@@ -143,7 +149,8 @@ func ReadStandbyStatus(ctx context.Context, src backend.Source, id string) (a St
 	}
 	if err != nil {
 		return StandbyStatus{}, fault.New(fault.Corrupt, "not a standby status").Because(err).
-			Remedy("remove the file: a running watch writes it again")
+			Remedy("restart watch on that standby, which writes its status again\nif it no longer exists: %s",
+				fault.Run("retire", id, "--discard"))
 	}
 	a.ReadsPatches = bytes.HasSuffix(b, []byte("}\n\n"))
 	return a, nil

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/text/strictjson"
@@ -113,8 +114,7 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 			head := shipped.Head
 			r.ends = catalog.HeadsOf(shipped)
 			if head != (history.Ref{}) { // so the directory responds
-				id := history.HashOf([]byte(r.String())).String()[:16]
-				r.file = filepath.Join(own.Local, "hints", "listed-"+id)
+				r.file = filepath.Join(own.Local, hintfacts.ListedFile(r.String()))
 				r.own = own.Source
 				r.memo.Live, _ = repository.IsLive(backend.Dir(own.Local))
 			}

@@ -41,6 +41,8 @@ var allowed = []struct{ from, to string }{
 		"internal/fault internal/repo/catalog internal/text/units"},
 	{"internal/health/reserve", "incremental/backend incremental/hints incremental/history incremental/repository " +
 		"internal/fault internal/repo/layers internal/sys/diskspace internal/sys/timeout internal/text/units"},
+	{"internal/health/retire", "internal/... incremental/backend incremental/finding incremental/hints " +
+		"incremental/history incremental/repository"},
 	{"internal/health/triage", "internal/fault"},
 	{"internal/notify", "internal/fault internal/notify/hook internal/sys/clock internal/sys/nodename " +
 		"internal/text/plain"},
@@ -62,6 +64,7 @@ var allowed = []struct{ from, to string }{
 		"internal/streams internal/sys/crashpoint internal/sys/nodename"},
 	{"internal/repo/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +
 		"internal/repo/hintfacts internal/sys/nodename internal/text/units"},
+	{"internal/repo/standbyfile", "incremental/backend internal/repo/legacy"},
 	{"internal/streams", "internal/fault"},
 	{"internal/sys/durable", "internal/fault internal/streams internal/sys/diskspace internal/sys/kernel " +
 		"internal/text/units"},

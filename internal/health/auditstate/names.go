@@ -45,6 +45,9 @@ func prefixOf(host string) string {
 
 func hashOf(where string) string { return fmt.Sprintf("%.8x", sha256.Sum256([]byte(identity(where)))) }
 
+// IsSameCopy reports whether two addresses have the same records.
+func IsSameCopy(a, b string) bool { return identity(a) == identity(b) }
+
 // identity is the same for a copy with whichever key, account and lock.
 func identity(where string) string {
 	u, err := url.Parse(where)
@@ -70,4 +73,25 @@ func Adopt(ctx context.Context, repo backend.Dir, former, host string) error {
 		}
 	}
 	return err
+}
+
+// Remove removes all records of a target, also those of its disks that are away. A lock that is held stays. The record
+// of the last audit goes first, so that the chains which a crash leaves do not pass for all of them.
+func (o Of) Remove(ctx context.Context) error {
+	if err := o.Repository.Remove(ctx, o.File(string(Present))); err != nil {
+		return err
+	}
+	files, err := dirlimit.ListIfAny(ctx, o.Repository, Dir)
+	if err != nil {
+		return err
+	}
+
+	names := []string{o.File(healedExt)}
+	for _, f := range files {
+		name := Dir + "/" + f.Name()
+		if strings.HasPrefix(name, o.File("")) && !backend.IsLocked(o.Repository.Path(name)) {
+			names = append(names, name)
+		}
+	}
+	return o.Repository.Remove(ctx, names...)
 }

@@ -112,6 +112,15 @@ func (u Used) NoteTarget(o Of) {
 	})
 }
 
+// ForgetTarget undoes NoteTarget, so that an empty directory at that address is a new target.
+func (u Used) ForgetTarget(o Of) {
+	u.change(o.Repository, func(all *usedCopies, unread error) bool {
+		wasUsed := unread == nil && has(all.Targets, o.Copy)
+		all.Targets = slices.DeleteFunc(all.Targets, func(hash string) bool { return hash == hashOf(o.Copy) })
+		return wasUsed
+	})
+}
+
 // Had reports whether the repository or one of its targets has had backups. If the record cannot be read, it may have.
 func (u Used) Had(o Of) bool {
 	return u.mayList(o) || o == OfOwn(o.Repository) && isMarked(o.Repository)

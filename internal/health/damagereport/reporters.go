@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"slices"
+	"strings"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
@@ -15,24 +16,44 @@ import (
 )
 
 // Standby reports the findings of a standby to the repository that it follows. The zero value is ready.
-type Standby struct{ stored report }
+type Standby struct {
+	stored report
+	status repository.StandbyStatus // with which it was stored
+}
 
 // Report reads the findings beside the standby's Data.fs. It uses the repository only at first, and after a change.
 func (s *Standby) Report(ctx context.Context, to backend.Place, status repository.StandbyStatus) error {
 	record := finding.Open(ctx, status.Data, nil)
-	r := summarize("the standby "+status.Host+":"+status.Data, slices.DeleteFunc(record.All(), needsNoOldBackup))
+	r := summarize(SubjectOfStandby(status), slices.DeleteFunc(record.All(), needsNoOldBackup))
 	if record.Err() != nil {
 		r.Kind = finding.DamagedObjects
 		r.Parts = append(r.Parts, part{Kind: r.Kind})
 	}
-	if r.equals(s.stored) {
+	// A new status puts a retired standby back in service, so its damage must be reported again.
+	if r.equals(s.stored) && (r.Kind == "" || status == s.status) {
 		return nil
 	}
 	err := r.store(ctx, to, path.Join(standbyDir, status.Node+reportExt))
 	if s.stored = (report{}); err == nil {
 		s.stored = r
+		s.status = status
 	}
 	return err
+}
+
+// SubjectOfStandby returns the subject of the findings that a standby reports.
+func SubjectOfStandby(s repository.StandbyStatus) string {
+	return "the standby " + s.Host + ":" + s.Data
+}
+
+// DropStandby ends the report of a standby in the repository that it has followed.
+func DropStandby(ctx context.Context, in backend.Place, node string) error {
+	return report{}.store(ctx, in, path.Join(standbyDir, node+reportExt))
+}
+
+// DropTarget ends the report of Collect.
+func DropTarget(ctx context.Context, repo backend.Dir, id string) error {
+	return report{}.store(ctx, repo, nameOfTarget(id))
 }
 
 // Collect stores in a repository what one of its targets knows of damage, and reports whether that awaits a repair.
@@ -84,7 +105,12 @@ func DropEmptied(ctx context.Context, repo backend.Dir, id string) {
 	}
 }
 
-func subjectOf(target backend.Source) string { return "the target " + target.String() }
+const targetSubject = "the target "
+
+func subjectOf(target backend.Source) string { return targetSubject + target.String() }
+
+// TargetIn returns the address in the subject of a report on a target, and any other subject as it is.
+func TargetIn(subject string) string { return strings.TrimPrefix(subject, targetSubject) }
 
 // Ask returns what a target knows of damage now, as far as it can be read. It adds to the report of Collect, which may
 // be some minutes old, and does not replace it.

@@ -47,6 +47,9 @@ func OfFinding(kind Kind, f finding.Finding) Cause {
 
 func unrepaired(kind finding.Kind) string { return "unrepaired " + string(kind) }
 
+// IsFor reports whether the cause is a finding of that kind.
+func (c Cause) IsFor(kind finding.Kind) bool { return c.Reason == unrepaired(kind) }
+
 // OfStandby returns the cause for a standby.
 func OfStandby(s repository.StandbyStatus) Cause {
 	return Cause{Kind: Lag, Reason: "standby " + s.Host, Subject: s.Host + ":" + s.Data, Node: s.Node,

@@ -79,7 +79,10 @@ func (r Record) Store(ctx context.Context, p backend.Place) error {
 		if exists, err := exists(ctx, p); err != nil || !exists {
 			return err
 		}
-		return p.Remove(ctx, File)
+		if err := p.Remove(ctx, File); !errors.Is(err, fs.ErrPermission) {
+			return err
+		}
+		r.Holds = []Hold{} // for an account that may not delete
 	}
 
 	r.Format = format

@@ -29,7 +29,7 @@ type Source struct {
 }
 
 // ReadSource returns the note that this host has left in a directory. ok is false if there is none that can be used.
-func ReadSource(ctx context.Context, dir backend.Dir) (s Source, ok bool) {
+func ReadSource(ctx context.Context, dir backend.Source) (s Source, ok bool) {
 	told := hints.Read(ctx, dir, sourceHint).Told
 	s = Source{Repository: told[keySourceRepository], Data: told[keySourceData], Target: told[keySourceTarget]}
 	return s, told != nil

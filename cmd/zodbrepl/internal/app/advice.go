@@ -106,7 +106,7 @@ func (a Advisor) Complete(suggested fault.Command) fault.Command {
 		return suggested
 	}
 	d, k := newDraft(c, suggested.Args()), a.Known()
-	if len(c.Arguments) > 0 && !d.takes("path") { // they say what it works on
+	if len(c.Arguments) > 0 && !d.takes("path") && c.SelectedBy == "" { // they say what it works on
 		for i, o := range d.options {
 			if o.spelled == "DATA.FS" && k.Data != "" {
 				d.options[i].spelled = k.Data

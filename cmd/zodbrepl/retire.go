@@ -1,0 +1,176 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"text/tabwriter"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/retire"
+	"zodbrepl/internal/text/plain"
+)
+
+func retireCommand() *app.Command {
+	return &app.Command{
+		Name:      "retire",
+		Usage:     "take a standby or a target out of service",
+		Arguments: []string{"NAME"},
+		Text: `Ends the holds and alarms of a standby or a target, also of one that is
+gone, and says what to remove from the configuration. It deletes no backup.
+Run it on the master. A standby whose watch still runs, or a target that gets
+another shipment, is back in service.
+
+NAME is the host name or node id of a standby, or the path or URL of a
+target. An unknown name gets the list of the known ones.
+
+If only that copy has some recovery points, or if that is unknown, retire
+shows them and the ship --all that saves them, and exits with code 3.
+--discard gives them up. --dry-run shows the same, and exits with code 0.`,
+		Example:    "zodbrepl retire bms2 -r /var/backups/zodb\nzodbrepl retire /mnt/old -r /var/backups/zodb --dry-run",
+		Codes:      []int{3, 75},
+		Usual:      "dry-run discard repository json storage",
+		Use:        site.Observes,
+		Is:         app.ForEach,
+		SelectedBy: "target",
+		Unchanged:  "no backup was removed",
+		Settings:   "repository targets:target" + app.PlaceSettings,
+		Options:    func() app.Options { return &retireOptions{} },
+		Run:        retireAll,
+	}
+}
+
+type retireOptions struct {
+	app.Common
+	targets []string
+	discard bool
+}
+
+func (o *retireOptions) Flags() []cli.Flag {
+	return o.WithPlace(
+		o.RepositoryFlag(),
+		app.ListFlag(&o.targets, "target", "a `TARGET` of the repository, besides those that this host has shipped to"),
+		app.BoolFlag(&o.discard, "discard",
+			"give up the recovery points that only this copy has, or may have; its files stay"),
+		o.DryRunFlag(), o.JSONFlag(),
+	)
+}
+
+// retireAll retires a copy from each database that has it. The name is unknown only if no database has it.
+func retireAll(ctx context.Context, r *app.Request) error {
+	var all []retiring
+	for _, j := range r.Jobs {
+		if j.Unresolved != nil || j.Invalid != nil { // the job reports that
+			continue
+		}
+		d, err := j.Options.(*retireOptions).survey(ctx, r.Console().Logger())
+		defer d.close()
+		if err != nil {
+			return err
+		}
+		all = append(all, d)
+	}
+	if len(all) == len(r.Jobs) && !slices.ContainsFunc(all, retiring.knowsName) {
+		return unknownCopy(r.Arguments[0], all)
+	}
+
+	return app.Each(func(ctx context.Context, o *retireOptions, out *ui.Console) error {
+		i := slices.IndexFunc(all, func(d retiring) bool { return d.options == o })
+		return runRetire(ctx, all[i], out)
+	})(ctx, r)
+}
+
+func runRetire(ctx context.Context, d retiring, out *ui.Console) error {
+	if !d.knowsName() {
+		for _, c := range d.Unreadable() {
+			out.Logger().Warn("cannot read which standbys follow a copy, so none of them is retired",
+				"repository", c.Name(), "err", c.Err)
+		}
+		return nil
+	}
+	p, err := d.plan(ctx)
+	if err != nil {
+		return err
+	}
+
+	o := d.options
+	isRefused := p.NeedsDiscard && !o.discard
+	next := p.Afterwards
+	if isRefused {
+		giveUp := fault.Run("retire", d.fullName(), "--discard")
+		next = retire.Lines(p.Save, fault.Stepf("to give up what only this copy has: %s", giveUp))
+	}
+	p.DryRun = o.DryRun
+	p.IsRetired = !isRefused && !o.DryRun
+	if p.IsRetired {
+		if err := p.Apply(ctx); err != nil {
+			return fault.New(nil, "cannot retire %s", p.Copy).Because(err)
+		}
+	}
+	p.Remedy = next.Map(o.Advisor().Complete).String()
+
+	err = out.Report(p.Result, func(w io.Writer) { printRetire(w, p.Result, isRefused) })
+	if err != nil || !isRefused || o.DryRun {
+		return err
+	}
+	has := "has"
+	if len(p.Sole) == 0 {
+		has = "may have"
+	}
+	return fault.New(fault.Refused, "%s %s recovery points that no other copy has", p.Copy, has).
+		Keeping("nothing was retired").Remedy("%s", next)
+}
+
+func printRetire(w io.Writer, r retire.Result, isRefused bool) {
+	for _, problem := range r.Problems {
+		plain.Fprintf(w, "note: %s\n", problem)
+	}
+	switch {
+	case len(r.Sole) > 0:
+		printSole(w, r)
+	case r.IsUnknown:
+		plain.Fprintf(w, "it is unknown which recovery points only %s has\n", r.Copy)
+	default:
+		plain.Fprintf(w, "%s has no recovery point that the other copies are missing\n", r.Copy)
+	}
+
+	switch {
+	case r.IsRetired:
+		plain.Fprintf(w, "retired %s; no backup was removed\n", r.Copy)
+	case !r.DryRun:
+		return // the refusal has the next step
+	case isRefused:
+		plain.Fprintf(w, "%s would not be retired without --discard; nothing was changed\n", r.Copy)
+	default:
+		plain.Fprintf(w, "%s would be retired; nothing was changed\n", r.Copy)
+	}
+	ui.PrintNext(w, "", r.Remedy)
+}
+
+func printSole(w io.Writer, r retire.Result) {
+	more := ""
+	if r.IsUnknown {
+		more = ", and perhaps others"
+	}
+	plain.Fprintf(w, "only %s has these recovery points%s:\n", r.Copy, more)
+
+	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(t, "CHAIN\tFROM\tTO\tANOTHER TARGET WOULD RETAIN IT")
+	for _, c := range r.Sole {
+		last, isRetained := "unknown", "no"
+		if !c.Last.IsZero() {
+			last = ui.TimeText(c.Last)
+		}
+		if c.IsRetained {
+			isRetained = "yes"
+		}
+		plain.Fprintf(t, "%s\t%s\t%s\t%s\n", c.Chain, ui.TimeText(c.First), last, isRetained)
+	}
+	t.Flush()
+}

@@ -1,0 +1,208 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/retire"
+	"zodbrepl/internal/repo/hintfacts"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/timeout"
+)
+
+// retiring is a database in which retire looks for its argument.
+type retiring struct {
+	retire.Survey
+	options *retireOptions
+	name    string
+	targets []*retire.Copy // those that the name fits
+}
+
+// survey opens and reads all copies that this host knows.
+func (o *retireOptions) survey(ctx context.Context, log *slog.Logger) (d retiring, err error) {
+	d = retiring{options: o, name: strings.TrimSpace(o.Arguments[0])}
+	s := retire.Site{Data: o.Advisor().Known().Data, IsConfigured: o.DB.Configured.Targets != nil}
+	if s.Now, err = clock.Now(); err != nil {
+		return d, err
+	}
+	if _, err := o.Connect(log); err != nil {
+		return d, err
+	}
+	if err := app.CheckTargets(o.DB.Targets); err != nil {
+		return d, err
+	}
+
+	typed := site.Parse(d.name)
+	var abbreviated []*retire.Copy
+	for _, aliases := range o.copies(ctx, typed, s.Now) {
+		isNamed := slices.ContainsFunc(aliases, typed.IsAlias)
+		if isNamed && typed.DecidesKey() { // the key may have moved since the last shipment
+			aliases[0] = aliases[0].WithoutKey().WithKey(typed.Key)
+		}
+		c := o.openCopy(ctx, aliases, log)
+		s.Copies = append(s.Copies, c)
+		if isNamed {
+			d.targets = append(d.targets, c)
+		} else if o.isShortFor(typed, aliases[0]) {
+			abbreviated = append(abbreviated, c)
+		}
+	}
+	if d.targets == nil {
+		d.targets = abbreviated
+	}
+	d.Survey = s.Survey(ctx)
+	return d, ctx.Err()
+}
+
+// isShortFor reports whether an address leaves out parts of a URL, or the subdirectory of this database.
+func (o *retireOptions) isShortFor(typed, full site.Address) bool {
+	if typed.Abbreviates(full) {
+		return true
+	}
+	below := typed.Below(o.Storage)
+	return typed.Name != "" && o.Storage != "" && (below.IsAlias(full) || below.Abbreviates(full))
+}
+
+// copies returns the addresses of each copy, the repository first. A copy must not stand in for itself under another
+// address.
+func (o *retireOptions) copies(ctx context.Context, typed site.Address, now time.Time) (copies [][]site.Address) {
+	named := slices.Concat([]site.Address{o.DB.Repository}, o.DB.Targets, o.DB.Whole().Targets)
+	others := slices.Concat(o.DB.OtherCopies(app.ShortPatience), o.remembered(ctx, now), o.noted(ctx, typed))
+	for _, a := range slices.Concat(named, others) {
+		i := slices.IndexFunc(copies, func(aliases []site.Address) bool {
+			isFormerURL := !slices.ContainsFunc(named, a.Is) && auditstate.IsSameCopy(a.Name, aliases[0].Name)
+			return isFormerURL || slices.ContainsFunc(aliases, a.Is) || aliases[0].IsAlias(a)
+		})
+		if i < 0 {
+			copies = append(copies, []site.Address{a})
+		} else if !slices.ContainsFunc(copies[i], a.Is) {
+			copies[i] = append(copies[i], a)
+		}
+	}
+	return copies
+}
+
+// remembered returns the targets of which the repository has records.
+func (o *retireOptions) remembered(ctx context.Context, now time.Time) []site.Address {
+	repo := backend.Dir(o.DB.Repository.Local())
+	return askDirectory(ctx, repo, func() []site.Address {
+		return append(site.ShippedFrom(ctx, repo), site.ParseAll(retire.Awaited(ctx, repo, now))...)
+	})
+}
+
+// noted returns a directory and its source, if a shipment has noted the repository there.
+func (o *retireOptions) noted(ctx context.Context, typed site.Address) []site.Address {
+	dir := backend.Dir(typed.Local())
+	return askDirectory(ctx, dir, func() []site.Address {
+		note, _ := hintfacts.ReadSource(ctx, dir)
+		if source := site.Parse(note.Repository); source.IsAlias(o.DB.Repository) {
+			return []site.Address{typed, source}
+		}
+		return nil
+	})
+}
+
+// askDirectory returns nothing for a directory that is "" or unresponsive. The survey reports the latter.
+func askDirectory(ctx context.Context, dir backend.Dir, read func() []site.Address) []site.Address {
+	if dir == "" {
+		return nil
+	}
+	limit := timeout.Limit{Where: dir, After: app.ShortPatience}
+	found, _ := timeout.Get(ctx, limit, func() ([]site.Address, error) { return read(), nil }, nil)
+	return found
+}
+
+func (o *retireOptions) openCopy(ctx context.Context, aliases []site.Address, log *slog.Logger) *retire.Copy {
+	where := aliases[0]
+	c := &retire.Copy{Address: site.Absolute(where.String()), Dir: where.Local(),
+		Retains: auditPolicy(&o.Common)(where)}
+	c.Place, c.Err = o.OpenBriefly(ctx, where, nil, log)
+
+	env, _ := app.EnvironmentDatabase()
+	whole := o.DB.Whole()
+	for _, a := range aliases {
+		c.Names = append(c.Names, a.Name)
+		if slices.ContainsFunc(site.Of(env).Targets, a.Is) {
+			c.ConfiguredIn = "ZODBREPL_TARGETS"
+		} else if slices.ContainsFunc(whole.Targets, a.Is) {
+			c.ConfiguredIn = "the targets of " + whole.Name + " in " + cmp.Or(o.ConfigPath, app.DefaultConfig)
+		}
+	}
+	return c
+}
+
+func (d retiring) close() {
+	for _, c := range d.Copies {
+		if c.Place != nil {
+			c.Place.Close()
+		}
+	}
+}
+
+func (d retiring) knowsName() bool { return len(d.targets) > 0 || d.HasStandby(d.name) }
+
+// fullName returns the argument in a form that is valid in any directory.
+func (d retiring) fullName() string {
+	if len(d.targets) > 0 {
+		return d.targets[0].Name()
+	}
+	return d.name
+}
+
+func (d retiring) plan(ctx context.Context) (retire.Plan, error) {
+	if len(d.targets) == 0 {
+		return d.Standby(ctx, d.name)
+	}
+
+	var names []string
+	for _, c := range d.targets {
+		names = append(names, c.Name())
+	}
+	if d.HasStandby(d.name) {
+		standby, err := d.Standby(ctx, d.name)
+		if err != nil {
+			return standby, err
+		}
+		names = append(names, standby.Copy)
+	}
+	if len(names) > 1 {
+		return retire.Plan{}, retire.Ambiguous(d.name, names)
+	}
+	return d.Target(ctx, d.targets[0])
+}
+
+// unknownCopy returns the error for a name that no database has. It is no usage error if a copy was not read.
+func unknownCopy(name string, all []retiring) error {
+	var standbys, targets []string
+	var unread []fault.Step
+	kind := fault.Usage
+	for _, d := range all {
+		standbys = append(standbys, d.Standbys()...)
+		for _, c := range d.Copies[1:] {
+			targets = append(targets, c.Name())
+		}
+		for _, c := range d.Unreadable() {
+			kind = nil
+			unread = append(unread, fault.Stepf("a standby that follows %s is known only there: make that copy "+
+				"readable (%s), or retire the copy itself", c.Name(), fault.Text(fault.Line(c.Err))))
+		}
+	}
+
+	list := func(names []string) string {
+		slices.Sort(names)
+		return cmp.Or(strings.Join(slices.Compact(names), ", "), "none")
+	}
+	next := retire.Lines(fault.Text("give one of these names; a copy that was retired is no longer known"),
+		retire.Lines(unread...))
+	return fault.New(kind, "%q is not a known standby or target; standbys: %s; targets: %s", name, list(standbys),
+		list(targets)).Keeping("nothing was retired").Remedy("%s", next)
+}

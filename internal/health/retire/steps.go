@@ -1,0 +1,137 @@
+package retire
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
+)
+
+// heirs returns the targets that could take the chains of one: the configured ones, or else those of other jobs.
+func (s Site) heirs(ctx context.Context, of *Copy) []*Copy {
+	var configured, others []*Copy
+	for _, c := range s.Copies[1:] {
+		_, isShippedTo := s.hint(ctx, c)
+		switch {
+		case c == of:
+		case c.ConfiguredIn != "":
+			configured = append(configured, c)
+		case c.Err == nil && (isShippedTo || !s.IsConfigured):
+			others = append(others, c)
+		}
+	}
+	if len(configured) > 0 {
+		return configured
+	}
+	return others
+}
+
+// saveStep returns how to save the chains that were read in a target, and sets IsRetained in each of sole.
+func (s Site) saveStep(ctx context.Context, from *Copy, sole []Chain, known stock) fault.Step {
+	heirs := s.heirs(ctx, from)
+	var takers []*Copy
+	for _, heir := range heirs {
+		if markRetained(ctx, heir, sole, known) {
+			takers = append(takers, heir)
+		}
+	}
+
+	var wereRead bool
+	var expired int
+	for _, c := range sole {
+		wereRead = wereRead || !c.Last.IsZero()
+		if !c.IsRetained {
+			expired++
+		}
+	}
+	const longer = "give a target a longer policy, such as ?keep-last=-1 in its URL, and repeat this command"
+	switch {
+	case !wereRead:
+		return fault.Step{}
+	case len(heirs) == 0:
+		return fault.Text("no other target remains: to save them, add one to the configuration or give it with " +
+			"--target, and repeat this command, which then shows the ship --all")
+	case len(takers) == 0:
+		return fault.Text("no remaining target's policy retains them, so ship --all would not send them: " + longer)
+	case expired > 0:
+		return fault.Stepf("%s\nthat leaves out %s, which no remaining target's policy retains: "+longer,
+			s.shipStep(from, takers), fault.Count(expired, "chain"))
+	}
+	return s.shipStep(from, takers)
+}
+
+// markRetained sets IsRetained in the chains that the policy of a target retains, and reports whether any is new.
+func markRetained(ctx context.Context, heir *Copy, sole []Chain, known stock) (isAnyNew bool) {
+	retains := func(Chain) bool { return true }
+	if heir.Retains != nil {
+		kept := known.retained(ctx, heir.Retains, sole)
+		retains = func(c Chain) bool { return kept[c.Chain] }
+	}
+	for i, c := range sole {
+		if !c.IsRetained && retains(c) {
+			sole[i].IsRetained = true
+			isAnyNew = true
+		}
+	}
+	return isAnyNew
+}
+
+// shipStep returns the shipment of the chains of a target to others.
+func (s Site) shipStep(from *Copy, to []*Copy) fault.Step {
+	ship := fault.Run("ship", "--all")
+	isDonor := s.IsConfigured && from.ConfiguredIn != ""
+	if !isDonor && from.Dir == "" {
+		return fault.Stepf("to save them, add %s to the targets in the configuration, and repeat this command "+
+			"without -r; it then shows the ship --all", from.Address)
+	}
+
+	if !isDonor {
+		ship = ship.With("-r", from.Dir)
+	}
+	if !isDonor || to[0].ConfiguredIn == "" {
+		for _, c := range to {
+			ship = ship.With("--target", c.Address)
+		}
+	}
+	if backend.AbilitiesOf(from.Place).Has(backend.IsEncrypted) {
+		ship = ship.With("--key", "RECOVERY.KEY")
+	}
+	return fault.Stepf("to save them first: %s", ship)
+}
+
+// afterTarget returns what the operator must change for a retired target.
+func (s Survey) afterTarget(c *Copy) fault.Step {
+	const otherwise = ": the next shipment there would put it back in service"
+	step := fault.Stepf("if a cron line, a unit or another host still ships to %s, remove it there"+otherwise, c.Name())
+	if c.ConfiguredIn != "" {
+		step = fault.Stepf("remove %s from %s, also on the other hosts, and restart a live backup"+otherwise,
+			c.Name(), c.ConfiguredIn)
+	}
+
+	const follow = " gets no further backups: set its from to another copy, or stop its watch"
+	if c.Err != nil {
+		return Lines(step, fault.Text("a standby that follows this target"+follow))
+	}
+	for _, r := range s.reports {
+		hasMoved := slices.ContainsFunc(s.reports, func(other report) bool {
+			return other.name() == r.name() && other.Updated.After(r.Updated)
+		})
+		if r.in == c && r.IsStandby() && !hasMoved {
+			step = Lines(step, fault.Stepf("the standby %s follows this target, and"+follow, r.name()))
+		}
+	}
+	return step
+}
+
+// hasQuarantine reports whether a copy has transactions outside its history, which no shipment sends.
+func hasQuarantine(c *catalog.Catalog) bool {
+	for name := range c.Repo.AllNames() {
+		if strings.Contains(name, "quarantine") {
+			return true
+		}
+	}
+	return len(c.Past.Stale) > 0
+}

@@ -1,0 +1,42 @@
+package hintfacts
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+)
+
+// BridgeHint names a target that cannot continue the newest chain.
+const BridgeHint = "bridge"
+
+// ID stands for a text, such as the name of a target, in the name of a file.
+func ID(name string) string {
+	h := fnv.New64a()
+	h.Write([]byte(name))
+	return fmt.Sprintf("%016x", h.Sum64())
+}
+
+// ShipLock returns the file in the repository that a run locks while it serves the target with that name.
+func ShipLock(name string) string { return "zodbrepl.ship-" + ID(name) + ".lock" }
+
+// ListedFile returns the file in the repository with the last listings of a bucket, given as its place names itself.
+func ListedFile(place string) string {
+	return "hints/listed-" + history.HashOf([]byte(place)).String()[:16]
+}
+
+// ForgetTarget removes the hints about the target with that name. The one that has its address goes last.
+func ForgetTarget(ctx context.Context, repo backend.Dir, name string) error {
+	hint := hints.TargetPrefix + ID(name)
+	files := []string{"hints/" + hints.LocksPrefix + ID(name), ListedFile(hints.Read(ctx, repo, hint).Exclusive)}
+	if BridgeTarget(hints.Read(ctx, repo, BridgeHint)) == name {
+		files = append(files, "hints/"+BridgeHint)
+	}
+	if err := repo.Remove(ctx, files...); err != nil {
+		return err
+	}
+	return repo.Remove(ctx, "hints/"+hint)
+}
