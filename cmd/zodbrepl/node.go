@@ -11,8 +11,10 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
@@ -28,6 +30,7 @@ type nodeOptions struct {
 	maxDrillAge, maxVerifyAge, minFree, minFreeFor string
 	maxAuditAge, maxCopyVerifyAge                  string
 	offline                                        bool // only status has its flag
+	withReach                                      bool // see monitor.StatusOptions; no flag sets it
 }
 
 func (o *nodeOptions) nodeFlags() []cli.Flag {
@@ -109,7 +112,11 @@ func (o observed) read(ctx context.Context) (render.Checked, error) {
 	if err != nil {
 		return result, err
 	}
-	if s, err := o.readStatus(ctx); err != nil {
+	s, err := o.readStatus(ctx)
+	if err == nil && o.noteNewCopies(ctx, s, limits) {
+		s, err = o.readStatus(ctx)
+	}
+	if err != nil {
 		result.Err, result.Verdict = err, monitor.UnreadableVerdict(err)
 	} else {
 		result.Status, result.Verdict = &s, s.Check(limits, at)
@@ -124,12 +131,28 @@ func (o observed) read(ctx context.Context) (render.Checked, error) {
 	return result, nil
 }
 
+// noteNewCopies starts the limits for the copies of a master that no audit has met at their address, as right after a
+// move, and reports whether there are any. They count from the last backup, so that stopped backups gain no time.
+func (o observed) noteNewCopies(ctx context.Context, s monitor.Status, l monitor.Limits) (hasNoted bool) {
+	repo, lastBackup := backend.Dir(o.DB.Repository.Local()), s.Run(hints.Backups).Began
+	if repo == "" || s.Data == "" || lastBackup.IsZero() || max(l.Audited, l.CopyVerified, l.Drill, l.Verified) == 0 {
+		return false
+	}
+	for _, c := range s.Copies {
+		records := auditstate.Of{Repository: repo, Copy: c.Where}
+		if !c.Standby && c.Problem == "" && records.NoteNew(ctx, lastBackup) {
+			hasNoted = true
+		}
+	}
+	return hasNoted
+}
+
 // readStatus asks each place for a short time only.
 func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) {
 	if _, err := o.Connect(o.log); err != nil {
 		return s, err
 	}
-	status := monitor.StatusOptions{Data: o.Data, Blobs: o.Blobs}
+	status := monitor.StatusOptions{Data: o.Data, Blobs: o.Blobs, WithReach: o.withReach}
 	for i, where := range append([]site.Address{o.DB.Repository}, o.DB.Targets...) {
 		if i == 0 && where.Name == "" {
 			continue
@@ -140,6 +163,10 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 		}
 		defer place.Close()
 		status.Places = append(status.Places, monitor.Place{Source: place, Local: where.Local()})
+		if o.withReach {
+			keep, _ := keepOf(&o.Common, where) // prune reports an invalid policy
+			status.Keeps = append(status.Keeps, keep)
+		}
 	}
 	from, st, err := o.DB.Followed()
 	if err != nil && !o.offline {

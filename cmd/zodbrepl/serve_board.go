@@ -36,6 +36,7 @@ func newBoard(ctx context.Context, nodes []observed, refresh time.Duration) boar
 	b := board{&monitor.Board{MaxAge: 2*refresh + time.Minute, Pasts: map[string]*monitor.PastReader{},
 		Searches: map[string]monitor.OpenRepository{}}, nodes, refresh, map[string]turn{}}
 	for _, n := range nodes {
+		n.withReach = true
 		t := make(turn, 1)
 		b.turns[n.Label()], b.Pasts[n.Label()] = t, pastReader(ctx, &n.Common, n.probes, n.log, t)
 		b.Searches[n.Label()] = searchedRepository(&n.Common, n.probes, n.log)

@@ -26,12 +26,14 @@ func statusCommand() *app.Command {
 		Text: `Shows the problems that zodbrepl check finds, each with its next step. Then
 it shows the role, the last transaction, the condition, and the entries of
 the repository that are not applied yet. For several databases it shows one
-line each, and two for each copy; --storage shows the details of one. It
-takes no lock, and writes nothing but a finding.
+line each, and a few for each copy; --storage shows the details of one. It
+takes no lock, and writes nothing but findings and hints.
 
 On a master it shows how much of Data.fs is in the repository, in each
-target, and on the standbys that follow them. Without --data it shows the
-status of a repository, on any host that can read it.
+target, and on the standbys that follow them. It shows how far back each copy
+reaches, and notes one that could get older chains or is never pruned.
+Without --data it shows the status of a repository, on any host that can
+read it.
 
 With --from it also reports whether another host is the master: give the
 repository that the other host backs up into.
@@ -43,7 +45,7 @@ A terminal gets colours, unless the environment variable NO_COLOR is set.`,
 		Is:         app.ForEach,
 		SelectedBy: "data repository target",
 		Settings:   "data repository targets:target blobs" + app.PlaceSettings + app.LimitSettings,
-		Options:    func() app.Options { return &statusOptions{} },
+		Options:    func() app.Options { return &statusOptions{nodeOptions: nodeOptions{withReach: true}} },
 		Run:        statusAll,
 	}
 }

@@ -166,15 +166,30 @@ func (a *assessment) assessMaster() {
 				"a bucket it fails at %d", c.Where, c.names, dirlimit.MaxRemote)
 		}
 	}
-	a.assessProof(triage.DrillDue, "", drillLabel, a.Drilled, a.limits.Drill, "no drill has succeeded")
+	a.assessProofs()
+}
+
+// assessProofs judges the age of a master's drills, and of the verification of its repository.
+func (a *assessment) assessProofs() {
+	var own Copy
+	if len(a.Copies) > 0 {
+		own = a.Copies[0]
+	}
+	if !a.awaitsFirstProof(own, a.Drilled, a.limits.Drill) {
+		a.assessProof(triage.DrillDue, "", drillLabel, a.Drilled, a.limits.Drill, "no drill has succeeded")
+	}
 	for _, c := range a.Copies {
-		if proven := c.keyDrilled; proven != nil && a.limits.Drill != 0 && a.now.Sub(*proven) > a.limits.Drill {
+		proven := c.keyDrilled
+		if proven == nil || proven.IsZero() && a.awaitsFirstProof(c, *proven, a.limits.Drill) {
+			continue
+		}
+		if a.limits.Drill != 0 && a.now.Sub(*proven) > a.limits.Drill {
 			a.Add(triage.KeyDrillDue, c.Where, "%s: no drill with recovery.key has succeeded %s", c.Where,
 				sinceOrYet(*proven))
 		}
 	}
-	if len(a.Copies) > 0 && a.Copies[0].Free != nil { // it is on this host, which remembers that
-		own := a.Copies[0]
+	isLocal := own.Free != nil // so this host remembers its verifications
+	if isLocal && !a.awaitsFirstProof(own, own.Verified, a.limits.Verified) {
 		a.assessProof(triage.VerifyDue, own.Where, verifyLabel, own.Verified, a.limits.Verified,
 			own.Where+" was not verified")
 	}

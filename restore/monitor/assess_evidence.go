@@ -24,12 +24,12 @@ func (a *assessment) assessEvidence(c Copy) {
 	audit, verify := triage.Unexamined(a.auditCommand()), triage.Unexamined(fault.Run("verify"))
 	if failure := e.present.Failure; failure != "" {
 		a.Add(audit, c.Where, "%s: the last audit has failed: %s", c.Where, failure)
-	} else if a.isOverdue(a.limits.Audited, c.Complete, e.auditedAt()) {
+	} else if a.isOverdue(a.limits.Audited, c.Complete, e.auditedAt(), e.present.Forgotten, c.usedSince()) {
 		a.Add(audit, c.Where, "%s has not been found complete %s", c.Where, sinceOrYet(c.Complete))
 	}
 	if failure := e.verifyFailure(); failure != "" {
 		a.Add(verify, c.Where, "%s: the last verification has failed: %s", c.Where, failure)
-	} else if a.isOverdue(a.limits.CopyVerified, c.Verified, c.PartlyVerified, a.lastVerifyTurn(c)) {
+	} else if a.isOverdue(a.limits.CopyVerified, c.Verified, c.PartlyVerified, a.lastVerifyTurn(c), c.newSince()) {
 		a.Add(verify, c.Where, "%s has not been verified %s", c.Where, sinceOrYet(c.Verified))
 	}
 }
@@ -70,6 +70,39 @@ func (a *assessment) assessHealings(where string, e *examinations) {
 func (a *assessment) isOverdue(limit time.Duration, times ...time.Time) bool {
 	isRecent := func(t time.Time) bool { return a.now.Sub(t) <= limit && !repository.IsAhead(t, a.now) }
 	return limit != 0 && a.Data != "" && !isRecent(a.masterSince) && !slices.ContainsFunc(times, isRecent)
+}
+
+// usedSince returns when this host began to use a copy at its address, or zero if that is unknown.
+func (c Copy) usedSince() time.Time {
+	if c.examined == nil {
+		return time.Time{}
+	}
+	return c.examined.present.UsedSince
+}
+
+// newSince is usedSince, except for a repository that has brought the record of its last verification along: a move
+// must not hide that the next one is overdue.
+func (c Copy) newSince() time.Time {
+	if c.examined.isOwn && !c.Verified.IsZero() {
+		return time.Time{}
+	}
+	return c.usedSince()
+}
+
+// setUpWithin is how long after the first backup a copy still counts as one with which the site began.
+const setUpWithin = time.Hour
+
+// awaitsFirstProof reports whether a drill or a complete verification is not due yet, because the master or the copy
+// has joined the site within the limit. last is the time of the last one. A site that has just begun gets no delay:
+// nothing has shown yet that it can be recovered.
+func (a *assessment) awaitsFirstProof(c Copy, last time.Time, limit time.Duration) bool {
+	isRecent := func(t time.Time) bool { return a.now.Sub(t) <= limit && !repository.IsAhead(t, a.now) }
+	if a.Data == "" || limit == 0 || isRecent(last) {
+		return false
+	}
+	isSuccessor := a.Epoch > 1
+	hasJoined := isSuccessor || c.usedSince().Sub(a.masterSince) > setUpWithin
+	return isSuccessor && isRecent(a.masterSince) || last.IsZero() && hasJoined && isRecent(c.usedSince())
 }
 
 // auditedAt returns the time of an audit that is running, or whose fault is a finding. No further one would help.

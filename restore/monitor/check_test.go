@@ -258,7 +258,7 @@ func TestATargetOfTheSuccessorIsNoCopyOfAFormerMaster(t *testing.T) {
 		}
 		page, err := monitor.Page("", monitor.Sites{Databases: []monitor.Site{{Status: &s, Verdict: v}}}, p.Now())
 		require.NoError(t, err)
-		require.NotRegexp(t, "has everything|nothing yet", string(page))
+		require.NotRegexp(t, "is up to date|nothing yet", string(page))
 	}
 	requireUncounted(p.Repo)
 	requireUncounted(p.Repo + "-unmounted")

@@ -58,4 +58,9 @@ func (s *Status) MapCommands(change func(fault.Command) fault.Command) {
 		h.Step = h.Step.Map(change)
 		h.Remedy = h.Step.String()
 	}
+	for i := range s.Notes {
+		n := &s.Notes[i]
+		n.Step = n.Step.Map(change)
+		n.Remedy = n.Step.String()
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/coverage"
 	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/repo/patchstate"
 	"zodbrepl/internal/sys/nodename"
@@ -66,6 +67,12 @@ type Copy struct {
 	IsEncrypted *bool     `json:"is_encrypted,omitempty"`
 	IsLocked    *bool     `json:"is_locked,omitempty"`
 	LockedUntil time.Time `json:"locked_until,omitzero"`
+	// Chains is the number of chains in a repository, and Oldest its oldest recovery point. Absent: it is not known.
+	Chains *int      `json:"chain_count,omitempty"`
+	Oldest time.Time `json:"oldest_recovery_point_at,omitzero"`
+
+	inventory    *coverage.Inventory // while the status is read, with StatusOptions.WithReach
+	wasReachRead bool
 
 	place    backend.Source // nil: it is a standby
 	followed bool           // by this node, whose condition shows whether a file is missing that it needs

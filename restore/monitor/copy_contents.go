@@ -9,12 +9,16 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/coverage"
 	"zodbrepl/internal/sys/durable"
 )
 
 // measure finds what a repository has, and what room there is. If it cannot be read, this is the problem of the copy,
 // and also if its mount or that of its blobs is missing: then nothing is written there.
 func (s *Status) measure(ctx context.Context, c *Copy, p Place, head history.Ref) error {
+	if s.withReach && head != (history.Ref{}) { // while the listing of the log is at hand
+		c.inventory = coverage.Begin(ctx, p.Source)
+	}
 	if err := c.measure(ctx, p, head); err != nil {
 		c.setUnreadable(err, c.verifyStep())
 	} else if c.hasDamage && c.Problem == "" {

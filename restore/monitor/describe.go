@@ -14,10 +14,19 @@ import (
 // Describe says how much of a master's Data.fs a copy has, or how much of it a standby has applied. since is
 // Copy.Since in words: "for 5m".
 func (s Status) Describe(c Copy, since string, now time.Time) string {
+	return s.describe(c, "has everything", since, now)
+}
+
+// DescribeForPeople is Describe without the words that scripts expect, which suggest that a copy has all chains.
+func (s Status) DescribeForPeople(c Copy, since string, now time.Time) string {
+	return s.describe(c, "is up to date", since, now)
+}
+
+func (s Status) describe(c Copy, ifCurrent, since string, now time.Time) string {
 	if s.isStandby() {
 		return s.describeApplied(c, now)
 	}
-	text := "has everything"
+	text := ifCurrent
 	switch {
 	case c.Problem != "":
 		text = c.Problem

@@ -56,11 +56,14 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 	return nil
 }
 
-// listChain lists the files of the newest chain, and perhaps others. A bucket is not asked for the earlier ones.
+// listChain lists the files of the newest chain, and perhaps others. A large bucket is not asked for others.
 func (c *Copy) listChain(ctx context.Context, src backend.Source, full, newest history.Record) ([]fs.DirEntry, error) {
-	if !backend.AbilitiesOf(src).Has(backend.StoresObjects) {
+	if !backend.AbilitiesOf(src).Has(backend.StoresObjects) || c.listsAllChains(src) {
 		entries, err := src.List(ctx, "")
 		c.names = len(entries)
+		if c.inventory != nil {
+			c.inventory.AddFiles(entries)
+		}
 		return entries, err
 	}
 	c.names = int(countUnpruned(ctx, src, newest.Name))

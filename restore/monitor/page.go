@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"zodbrepl/incremental/hints"
@@ -60,7 +61,9 @@ func (s Site) forPage(now time.Time) page.Database {
 		d.Clients = c.Connected
 	}
 	for _, c := range st.Copies {
-		shown := page.Copy{Kind: "repository", Where: c.Where, Has: st.Describe(c, "since "+at(c.Since).String(), now),
+		shown := page.Copy{Kind: "repository", Where: c.Where,
+			Has:    st.DescribeForPeople(c, "since "+at(c.Since).String(), now),
+			Reach:  c.Reach(func(t time.Time) string { return t.UTC().Format("2 Jan 2006 15:04 MST") }),
 			Detail: c.Space(now), IsBehind: c.Missing > 0 || !c.Since.IsZero() || !st.BehindSince.IsZero(),
 			IsStuck:  c.Problem != "" || st.isDamaged(c) || d.IsStandby && !st.Follows(),
 			Evidence: c.Evidence(now, true), Holds: st.holdsOf(c, now)}
@@ -72,6 +75,10 @@ func (s Site) forPage(now time.Time) page.Database {
 			shown.Has = "this standby does not follow it: watch is not running"
 		}
 		d.Copies = append(d.Copies, shown)
+	}
+	for _, n := range st.Notes {
+		d.Advice = append(d.Advice, page.Advice{Where: n.Repository, Text: n.Message,
+			Next: strings.Split(n.Remedy, "\n")})
 	}
 	if len(st.Copies) > 0 && st.Copies[0].Missing > 0 {
 		d.Waiting = st.Copies[0].Since

@@ -59,6 +59,9 @@ func readWithMemos(ctx context.Context, o StatusOptions, mayAbridge bool) (Statu
 			return readWithMemos(ctx, o, false)
 		}
 	}
+	if o.WithReach {
+		s.readCoverage(ctx, prepared)
+	}
 	return s, nil
 }
 

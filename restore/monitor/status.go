@@ -14,7 +14,9 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/coverage"
 	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/patchstate"
 	"zodbrepl/internal/sys/durable"
@@ -32,6 +34,9 @@ type StatusOptions struct {
 	Source backend.Source
 	Local  string
 	Places []Place
+	// WithReach also reads how far back each repository reaches, and the Notes. No verdict depends on these.
+	WithReach bool
+	Keeps     []retention.Keep // the retention policies of the Places, as far as they are known
 }
 
 // Status is the state of a node. It is read without a lock: a watch may apply increments meanwhile.
@@ -84,6 +89,8 @@ type Status struct {
 	Unread   []string          `json:"record_problems,omitempty"`
 	// Held are the holds that keep expired chains in the Copies, as of the last prune of each.
 	Held []holds.Shown `json:"holds,omitempty"`
+	// Notes are advice that is no problem: a target could get older chains, or a copy is never pruned.
+	Notes []coverage.Note `json:"copy_notes,omitempty"`
 
 	unread  []unreadRecord                  // the same
 	tallies map[hints.Operation]hints.Tally // of the same operations
@@ -99,6 +106,7 @@ type Status struct {
 
 	isDrillOver  bool // Drill has failed at files that are restored or pruned since
 	wantsPatches bool
+	withReach    bool
 	masterSince  time.Time // zero: it is not known
 }
 
@@ -148,7 +156,7 @@ func ifLost(o StatusOptions, err error) (none fault.Step) {
 }
 
 func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
-	s = Status{Data: o.Data, Role: roleNone, blobs: o.Blobs}
+	s = Status{Data: o.Data, Role: roleNone, blobs: o.Blobs, withReach: o.WithReach}
 	if o.Data == "" {
 		return s, s.readPlaces(ctx, o.Places)
 	}

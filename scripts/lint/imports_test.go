@@ -32,6 +32,8 @@ var allowed = []struct{ from, to string }{
 		"incremental/backend incremental/finding incremental/hints incremental/history " +
 		"incremental/repository internal/fault internal/repo/dirlimit internal/sys/clock internal/sys/crashpoint " +
 		"internal/sys/diskspace internal/sys/durable internal/sys/nodename"},
+	{"internal/health/coverage", "incremental/backend incremental/hints incremental/history incremental/repository " +
+		"internal/fault internal/health/auditstate internal/repo/catalog"},
 	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
 		"incremental/repository internal/fault internal/sys/clock internal/sys/nodename"},
 	{"internal/health/extent", "internal/fault"},

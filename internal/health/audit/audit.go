@@ -156,6 +156,9 @@ func (r *run) do(ctx context.Context, turn func(context.Context) error) Result {
 	}
 	defer lock.Close()
 	r.record = r.of.Read(ctx, r.depth)
+	if r.depth == auditstate.Present && r.record.Copy == "" { // there is no record yet
+		r.record.UsedSince = r.now
+	}
 	err = r.mustBeMounted(ctx)
 	isAway := err != nil
 	if !isAway {

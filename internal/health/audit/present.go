@@ -14,8 +14,10 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
 )
@@ -207,7 +209,22 @@ func (r *run) begin(ctx context.Context) (*inventory, error) {
 		*dir, inv.Count = append(*dir, sizedBlob{uint64(b.OID), uint64(b.TID), uint64(b.Size)}), inv.Count+1
 	}
 	r.unlocked = r.sampleLocks(ctx, s)
+	if s.Catalog != nil && backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) {
+		r.record.FirstPoints = s.firstPoints()
+	}
 	return inv, nil
+}
+
+// firstPoints returns auditstate.Record.FirstPoints, for more chains than the prune of one day usually removes.
+func (s *survey) firstPoints() map[repository.Stamp]time.Time {
+	const most = 8
+	points := map[repository.Stamp]time.Time{}
+	for _, chain := range repository.ByChain(s.Past.Increments) {
+		if len(points) < most {
+			points[chain[0].Stamp] = catalog.FirstPoint(chain[0])
+		}
+	}
+	return points
 }
 
 // findBlobs lists the directories of some blobs.

@@ -81,7 +81,7 @@ func (o Of) Exchange(ctx context.Context, left, found history.Ref) (isKnown bool
 	if err := o.Write(ctx, Intact, back.Intact); err != nil {
 		return false, err
 	}
-	return true, o.Repository.Remove(ctx, o.File(string(Present))) // an audit of this disk is due
+	return true, o.forgetAudit(ctx)
 }
 
 // Returned forgets that the disk whose log ended with head was away.

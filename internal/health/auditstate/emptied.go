@@ -14,7 +14,10 @@ import (
 // verify stays, or the next one would be overdue at once.
 func (o Of) Forget(ctx context.Context) error {
 	last := o.Read(ctx, Intact)
-	err := o.Repository.Remove(ctx, o.File(string(Present)), o.File(string(Intact)), o.File(endsExt))
+	if err := o.forgetAudit(ctx); err != nil {
+		return err
+	}
+	err := o.Repository.Remove(ctx, o.File(string(Intact)), o.File(endsExt))
 	if err != nil || last.Tried.IsZero() {
 		return err
 	}

@@ -1,8 +1,12 @@
 package auditstate
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
 	"path"
 	"path/filepath"
 	"strings"
@@ -57,6 +61,16 @@ type Record struct {
 	PutOff time.Time `json:"put_off_since,omitzero"`
 	// NeedsKey: that round had recovery.key. Only 1.0 sets it, since its findings do not say that themselves.
 	NeedsKey bool `json:"needs_key,omitempty"`
+
+	// Only a record of the depth Present has the following.
+
+	// UsedSince is when this host first met the copy at this address. No examination was due before. It is zero if
+	// release 1.0 has begun the record.
+	UsedSince time.Time `json:"used_since,omitzero"`
+	// Forgotten is when the disk that was at this address before had its last audit. The next one is due from then.
+	Forgotten time.Time `json:"former_audit_at,omitzero"`
+	// FirstPoints has the first recovery point of each of a bucket's oldest chains, which saves status a request.
+	FirstPoints map[repository.Stamp]time.Time `json:"first_points,omitempty"`
 }
 
 // Round is an unfinished examination of a whole copy.
@@ -133,8 +147,13 @@ func (o Of) Lock(ctx context.Context, work string) (*backend.Lock, error) {
 // nothing: nobody knows when that was.
 func (o Of) Read(ctx context.Context, d Depth) Record {
 	r := read[Record](ctx, o, string(d))
-	if now, _ := clock.Now(); repository.IsAhead(r.Tried, now) {
-		return Record{Failure: r.Failure, Reported: r.Reported, NeedsKey: r.NeedsKey}
+	now, _ := clock.Now()
+	if repository.IsAhead(r.UsedSince, now) {
+		r.UsedSince = time.Time{}
+	}
+	if repository.IsAhead(r.Tried, now) {
+		return Record{Copy: r.Copy, Failure: r.Failure, Reported: r.Reported, NeedsKey: r.NeedsKey,
+			UsedSince: r.UsedSince}
 	}
 	return r
 }
@@ -143,6 +162,28 @@ func (o Of) Read(ctx context.Context, d Depth) Record {
 func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 	r.Copy = o.Copy
 	return o.write(ctx, string(d), r)
+}
+
+// NoteNew sets Record.UsedSince for a copy that has no record yet, and reports whether it has done so. It never
+// replaces a record, so it needs no lock. After a failure, the copy counts as old.
+func (o Of) NoteNew(ctx context.Context, since time.Time) bool {
+	name := o.File(string(Present))
+	if _, err := os.Lstat(o.Repository.Path(name)); !errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	b, err := json.Marshal(Record{Copy: o.Copy, UsedSince: since.UTC().Truncate(time.Second)})
+	return err == nil && o.Repository.Create(ctx, name, append(b, '\n')) == nil
+}
+
+// forgetAudit makes an audit due. The address stays as old as it is: otherwise disks that take turns would never be
+// overdue.
+func (o Of) forgetAudit(ctx context.Context) error {
+	last := o.Read(ctx, Present)
+	err := o.Repository.Remove(ctx, o.File(string(Present))) // this works on a full disk
+	if err == nil && last.Copy != "" {
+		_ = o.Write(ctx, Present, Record{UsedSince: last.UsedSince, Forgotten: cmp.Or(last.Since, last.Forgotten)})
+	}
+	return err
 }
 
 // Renew gives the records about the copy today's date. Some are as old as their chain, and a job that removes old

@@ -311,6 +311,14 @@ func LoggedSpan(incs []repository.Increment) (s Span) {
 	return s
 }
 
+// FirstPoint returns the time of the oldest state that a logged full backup can recover.
+func FirstPoint(full repository.Increment) time.Time {
+	if from := LoggedSpan([]repository.Increment{full}).From(); from != 0 {
+		return from.Time()
+	}
+	return full.Stamp.Time() // Data.fs was empty
+}
+
 // SpanOf returns the transactions of an increment. One without an entry is read for that, once.
 func (c *Catalog) SpanOf(ctx context.Context, inc repository.Increment) (Span, error) {
 	if inc.Entry != nil {

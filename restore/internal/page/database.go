@@ -18,6 +18,7 @@ type Database struct {
 	Role, Epoch string
 	Facts       []Fact
 	Copies      []Copy
+	Advice      []Advice
 	Clients     []node.Client // of ZEO
 	Notes       []string
 	Read        time.Time // when the status was read
@@ -46,10 +47,16 @@ type Fact struct {
 // Copy is a repository or a standby.
 type Copy struct {
 	Kind, Where, Has, Detail string
-	Evidence                 string
+	Reach, Evidence          string
 	Holds                    []string
 	IsBehind                 bool
 	IsStuck                  bool // nothing arrives there, or from there
+}
+
+// Advice is a note about a copy that is no problem.
+type Advice struct {
+	Where, Text string
+	Next        []string
 }
 
 // siteView is a Database for the template.

@@ -48,7 +48,7 @@ func nextRows(next string) (rows []ui.Row) {
 	return rows
 }
 
-// LineRows are a line for a database, and for each copy one with its state and one with its evidence.
+// LineRows are a line for a database, and for each copy one each with its state, its evidence and its reach.
 func LineRows(name string, s monitor.Status, now time.Time) []ui.Row {
 	text := roleText(s)
 	if s.Epoch > 0 {
@@ -65,7 +65,7 @@ func LineRows(name string, s monitor.Status, now time.Time) []ui.Row {
 	}
 	rows := []ui.Row{{Label: name, Text: text, Colour: ui.Bold}}
 	for _, c := range s.Copies {
-		text := s.Describe(c, "for "+units.Duration(now.Sub(c.Since)), now)
+		text := ""
 		if room := c.Space(now); room != "" {
 			text += "; " + room
 		}
@@ -73,13 +73,42 @@ func LineRows(name string, s monitor.Status, now time.Time) []ui.Row {
 		if isLocal && !c.Verified.IsZero() {
 			text += "; verified " + units.Duration(now.Sub(c.Verified)) + " ago"
 		}
-		rows = append(rows, ui.Row{Label: "  " + copyLabel(s, c), Text: c.Where + ": " + text})
+		rows = append(rows, copyRow(s, c, "  ", "for "+units.Duration(now.Sub(c.Since)), text, now))
 		if found := c.Evidence(now, !isLocal); found != "" {
 			rows = append(rows, ui.Row{Text: found})
 		}
+		rows = append(rows, reachRows(c, now)...)
 	}
+	rows = append(rows, noteRows(s, "  ")...)
 	rows = append(rows, holdRows(s, "  ", now)...)
 	return append(rows, packRows(s, "  ", now)...)
+}
+
+// copyRow shows the state of a copy, followed by suffix.
+func copyRow(s monitor.Status, c monitor.Copy, indent, since, suffix string, now time.Time) ui.Row {
+	return ui.Row{Label: indent + copyLabel(s, c), Text: c.Where + ": " + s.Describe(c, since, now) + suffix,
+		AtTerminal: c.Where + ": " + s.DescribeForPeople(c, since, now) + suffix}
+}
+
+// reachRows show how far back a repository reaches.
+func reachRows(c monitor.Copy, now time.Time) []ui.Row {
+	text := c.Reach(func(t time.Time) string { return timeWithAge(t, now) })
+	if text == "" {
+		return nil
+	}
+	return []ui.Row{{Text: text}}
+}
+
+// noteRows show the notes with their steps. A script may take the label "next" for a problem, and a path with a colon
+// for the state of a copy.
+func noteRows(s monitor.Status, indent string) (rows []ui.Row) {
+	for _, n := range s.Notes {
+		rows = append(rows, ui.Row{Label: indent + "note", Text: n.Repository + " " + n.Message})
+		for _, line := range ui.NextLines(n.Remedy) {
+			rows = append(rows, ui.Row{Label: indent + "to end it", Text: line})
+		}
+	}
+	return rows
 }
 
 // holdRows show the holds, each with the ways to end it.
@@ -214,7 +243,7 @@ func NodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []ui.Row)
 			s.Newest.LastTID)
 	}
 	for _, c := range s.Copies {
-		add(copyLabel(s, c), "%s: %s", c.Where, s.Describe(c, "since "+timeWithAge(c.Since, now), now))
+		rows = append(rows, copyRow(s, c, "", "since "+timeWithAge(c.Since, now), "", now))
 		if room := c.Space(now); room != "" {
 			add("", "%s", room)
 		}
@@ -224,7 +253,9 @@ func NodeRows(s monitor.Status, hasProblems bool, now time.Time) (rows []ui.Row)
 		if found := c.Evidence(now, false); found != "" {
 			add("", "%s", found)
 		}
+		rows = append(rows, reachRows(c, now)...)
 	}
+	rows = append(rows, noteRows(s, "")...)
 	s.LastTime, s.Drilled = time.Time{}, time.Time{} // there is more of them
 	if runs := runsText(s, now); runs != "" {
 		add("last run", "%s", runs)

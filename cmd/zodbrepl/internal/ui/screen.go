@@ -69,7 +69,8 @@ func (t Screen) Text(rows []Row) string {
 			text = plain.Line(r.AtTerminal)
 		}
 		// A command in a next step can be pasted only if the terminal has broken its line.
-		if width-labelWidth >= narrow && (r.Label != "next" || t.isOccupied) {
+		isStep := r.Label == "next" || strings.TrimSpace(r.Label) == "to end it"
+		if width-labelWidth >= narrow && (!isStep || t.isOccupied) {
 			text = strings.Join(Wrap(text, width-labelWidth), "\n"+strings.Repeat(" ", labelWidth))
 		}
 		b.WriteString(strings.TrimRight(label+strings.Repeat(" ", pad+1)+text, " ") + "\n")

@@ -1,0 +1,122 @@
+package coverage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+// The settings do not show whether cron or another host prunes a copy. Only the traces of a prune do.
+const (
+	day = 24 * time.Hour
+	// firstPruneWithin lets a weekly job remove the first expired chain.
+	firstPruneWithin = 8 * day
+	// prunedEvery is the longest pause of a job that has run before.
+	prunedEvery = 32 * day
+)
+
+// unpruned returns a note if a master's copy has had chains to remove for a while, and shows no trace of a prune.
+func (s Site) unpruned(ctx context.Context, c Copy) []Note {
+	then := s.Now.Add(-firstPruneWithin)
+	_, isMaster := hints.Backups.LastSuccess(s.Repository)
+	switch {
+	case !isMaster, c.HasHolds, c.Since.After(then), c.Count() < 2, c.chains[1].stamp.Time().After(then):
+		return nil
+	case c.Local == "" && (c.Policy == nil || s.HasPatches):
+		return nil // a prune there leaves no trace while nothing has expired, or only the bases of patches have
+	case c.mayBePruned(ctx, s.Now):
+		return nil
+	}
+
+	message, step := s.describeUnpruned(c)
+	if c.Policy == nil {
+		step = fault.Stepf("choose keep settings, and %s\nto keep everything, set keep-last: -1", step)
+		return []Note{newNote(notPruned, c.src, message, step)}
+	}
+	_, expired := verdicts(c.chains, c.Policy, then)
+	expired = slices.DeleteFunc(expired, s.isNamed)
+	if len(expired) == 0 {
+		return nil
+	}
+	message += fmt.Sprintf(": %s expired over a week ago", fault.Count(int64(len(expired)), "chain"))
+	return []Note{newNote(notPruned, c.src, message, step)}
+}
+
+func (s Site) describeUnpruned(c Copy) (message string, step fault.Step) {
+	step = fault.Text("set prune-targets: true in the configuration, or schedule a prune on a host that may " +
+		"delete there")
+	if c.Local == s.Repository {
+		step = fault.Text("set prune: true in the configuration, or schedule a daily prune")
+	}
+	switch {
+	case c.Local == "":
+		return "was never pruned", fault.Stepf("%s\nif another host prunes it with a longer policy, put that into "+
+			"the target's URL", step)
+	case repository.PrunedSince(c.Local, time.Time{}):
+		return "is no longer pruned", step
+	}
+	return "is never pruned", step
+}
+
+// mayBePruned reports whether a copy has the trace of a prune. Only in a local directory is the age of a trace known.
+func (c Copy) mayBePruned(ctx context.Context, now time.Time) bool {
+	if c.Local != "" {
+		last, _ := hints.Retentions.LastSuccess(c.Local)
+		return now.Sub(last.Began) < prunedEvery || repository.PrunedSince(c.Local, now.Add(-prunedEvery))
+	}
+	if len(c.pruned.Pruned) > 0 {
+		return true
+	}
+	if !backend.AbilitiesOf(c.src).Has(backend.CanAppend) { // only a plain directory has hints
+		return false
+	}
+	_, err := backend.ReadSmall(ctx, c.src, "hints/prune.done", 1)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// FormerRepository returns a note if a standby still has the repository into which it backed up as the
+// master, and nobody prunes that. src is the directory dir with a timeout, and epochs are those of the standby.
+//
+// A policy counts from the newest recovery point, so no further chain expires there, and one prune ends the note.
+func FormerRepository(ctx context.Context, src backend.Source, dir backend.Dir, epochs history.Zeros,
+	now time.Time) []Note {
+	log := repository.ReadLog(src)
+	sight := log.Sight(ctx, history.Line{}, history.Hint{})
+	if !sight.Known || len(sight.Epochs) == 0 {
+		return nil
+	}
+	newest, ok, _ := log.NewestIncrement(ctx, sight.Line().At)
+	_, wasOwn := hints.Backups.LastSuccess(dir)
+	if !ok || !wasOwn {
+		return nil
+	}
+	// Without a later epoch, the new master backs up or ships there.
+	later := slices.IndexFunc(epochs, func(e *history.Entry) bool { return e.Epoch > newest.Epoch })
+	if later < 0 || isPrunedWithoutBackups(ctx, dir, epochs[later].Created, now) {
+		return nil
+	}
+
+	message := "is never pruned: this host is a standby now, and its backups ended at " +
+		fault.Time(newest.Created.Truncate(time.Second))
+	step := fault.Stepf("once its older chains are in another copy, or no longer needed: %s",
+		fault.Run("prune", "-r", src, "--keep-last", "1"))
+	return []Note{newNote(notPruned, src, message, step)}
+}
+
+// isPrunedWithoutBackups reports whether a former master's repository has been pruned since the host lost its role, or
+// recently by another job than the backup.
+func isPrunedWithoutBackups(ctx context.Context, dir backend.Dir, promoted, now time.Time) bool {
+	last, _ := hints.Retentions.LastSuccess(dir)
+	daily := hints.Read(ctx, dir, string(hints.Retentions)).Pruned[dir.String()]
+	isOfBackup := last.Began.Sub(daily) < time.Hour // an audit may come between the two times
+	return last.Began.After(promoted) || !isOfBackup && now.Sub(last.Began) < prunedEvery
+}
