@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -37,14 +36,17 @@ type SnapshotOptions struct {
 	Earlier bool
 	// Beside, unless it is nil, skips the chains with which this Data.fs begins.
 	Beside *filestorage.File
+	// Others, unless it is nil, adds the chains of other copies to the earlier ones. Source may be nil then.
+	Others catalog.OtherCopies
 }
 
 // Snapshot is a verified Data.fs of a repository, without blobs, in a temporary file.
 type Snapshot struct {
-	Chain repository.Stamp
-	File  *filestorage.File
-	Index *filestorage.Index
-	End   int64 // the last commit boundary
+	Source backend.Source // the copy that has the chain
+	Chain  repository.Stamp
+	File   *filestorage.File
+	Index  *filestorage.Index
+	End    int64 // the last commit boundary
 	// Damage is the error about a chain that was made of a damaged Data.fs; nil: none is known.
 	Damage error
 
@@ -57,55 +59,18 @@ type Snapshot struct {
 //
 // The errors are those of use and of Recover, and one that matches unix.ENOSPC if Scratch has too little space.
 func Snapshots(ctx context.Context, o SnapshotOptions, use func(*Snapshot) (more bool, err error)) (err error) {
-	if isRepository(o.Source, o.Scratch) {
+	if o.Source != nil && isRepository(o.Source, o.Scratch) {
 		return fault.New(fault.Usage, "the scratch directory %s is the repository itself", o.Scratch)
 	}
-	r := newRecovery(RecoverOptions{Source: o.Source, At: o.At, Jobs: o.Jobs, Log: o.Log, Progress: o.Progress},
-		o.Scratch)
-	if err := r.choose(ctx); err != nil {
-		return err
+	s := &chainSearch{SnapshotOptions: o, use: use}
+	s.Seen = cmp.Or(o.Seen, &Seen{})
+	err = s.run(ctx)
+	if before, ok := errors.AsType[*replacedError](err); ok {
+		before.warn(s.own.Log)
+		o.At = MomentAt(before.had)
+		return Snapshots(ctx, o, use)
 	}
-	var earlier []repository.Chain
-	if r.At.TID == 0 {
-		earlier = slices.Clone(r.catalog.Chains[:len(r.catalog.Chains)-1])
-	}
-	isChosen := func(c repository.Chain) bool { return c.Stamp == r.chain[0].Stamp }
-	if i := slices.IndexFunc(r.catalog.Chains, isChosen); o.Earlier && i >= 0 {
-		earlier = slices.Clone(r.catalog.Chains[:i])
-	}
-	more, seen := true, cmp.Or(o.Seen, &Seen{})
-	for {
-		if last := r.increments[len(r.increments)-1]; o.Beside != nil && continues(o.Beside, r.increments) {
-			seen.add(r.increments...)
-		} else if !seen.has(last) {
-			err = r.snapshot(ctx, o, func(s *Snapshot) (err error) {
-				more, err = use(s)
-				if err == nil {
-					seen.add(r.increments...)
-				}
-				for _, c := range earlier {
-					if err == nil && continues(s.File, c.Increments) {
-						seen.add(c.Last())
-					}
-				}
-				return err
-			})
-		}
-		if before := (*replacedError)(nil); errors.As(err, &before) {
-			before.warn(r.Log)
-			o.At = MomentAt(before.had)
-			return Snapshots(ctx, o, use)
-		}
-		earlier = slices.DeleteFunc(earlier, func(c repository.Chain) bool { return seen.has(c.Last()) })
-		if err != nil || !more || len(earlier) == 0 {
-			return err
-		}
-		chain, err := r.catalog.Whole(ctx, earlier[len(earlier)-1])
-		if err != nil {
-			return err
-		}
-		r.chain, r.increments, earlier = chain.Increments, chain.Increments, earlier[:len(earlier)-1]
-	}
+	return err
 }
 
 // Seen are the states that Snapshots has given, of any copy of one database. The zero value has none.
@@ -150,7 +115,7 @@ func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Sn
 		lease.Renew(ctx) // the next prune may remove it
 	}
 	unusable := func(err error) error { return unusableScratch(o.Scratch, err).Keeping("nothing was written") }
-	s := &Snapshot{Chain: r.chain[0].Stamp, Index: &filestorage.Index{}, r: r}
+	s := &Snapshot{Source: r.Source, Chain: r.chain[0].Stamp, Index: &filestorage.Index{}, r: r}
 	size := r.increments[len(r.increments)-1].End
 	if err := durable.RequireSpace(o.Scratch, size, fmt.Sprintf("the chain %s", s.Chain)); err != nil {
 		return unusable(err)

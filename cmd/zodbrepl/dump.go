@@ -14,6 +14,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
@@ -72,6 +73,7 @@ func runDump(ctx context.Context, o *dumpOptions, out *ui.Console) (err error) {
 		o.Output, o.Stdout = "", out.Stdout
 	}
 	var res browse.Dumped
+	o.HasOneAttempt = true // it could not take its output back
 	err = o.look(ctx, o.NewProgress(out), true, func(r browse.Request) (err error) {
 		res, err = browse.Dump(ctx, r, o.DumpOptions)
 		return err
@@ -91,6 +93,10 @@ func printDump(w io.Writer, r browse.Dumped) {
 	}
 	plain.Fprintf(w, "wrote %s: %s, %s\n", cmp.Or(r.Output, "to standard output"), what, units.Bytes(r.Size))
 	switch {
+	case timeline.IsSavedEnd(r.Data):
+		fmt.Fprintln(w, "only the saved transactions were compared with a hash")
+	case timeline.SavedAt(r.Data) != nil:
+		fmt.Fprintln(w, "the content is not verified: a saved Data.fs has no checksums")
 	case r.Data != "" && r.Verified > 0:
 		plain.Fprintf(w, "%s verified with the hashes of the backups\n", fault.Count(r.Verified, "blob"))
 		fallthrough

@@ -31,7 +31,7 @@ later work. export stops and locks nothing, and needs no Python.
 
 Without --at it takes the newest recovery point that has the object, and
 shows the transaction that removed it. It searches the chains from the newest
-to the oldest, and then the configured targets. Each chain is recovered
+to the oldest, also those of the other copies. Each chain is recovered
 without blobs to a temporary file in --scratch, if that has the free space.
 
 PATH begins at the root's Application, or at the root if there is none. It
@@ -112,22 +112,23 @@ func runExport(ctx context.Context, o *exportOptions, out *ui.Console) error {
 	progress := o.NewProgress(out)
 	e.Log, e.Progress, e.Tell = out.Logger(), progress.Set, progress.Tell
 	o.HasOneAttempt = o.skipMissingBlobs
+	others := copysearch.NewOthers(&o.Common, e.Log)
 	var res export.Result
 	run := func(source backend.Place, at restore.Moment) (err error) {
 		defer progress.End()
 		if e.Source = source; o.at != "" {
 			e.At = &at
 		}
+		if source != nil {
+			e.Others = others
+		}
 		res, err = export.Run(ctx, e)
 		return err
 	}
 	switch {
 	case o.Data != "":
-		var at restore.Moment
-		if at, err = o.momentInFile(ctx, out); err == nil {
-			e.Data, e.Blobs = o.Data, cmp.Or(o.Blobs, o.blobsOfData())
-			err = run(nil, at)
-		}
+		e.Data, e.Blobs = o.Data, cmp.Or(o.Blobs, o.blobsOfData())
+		err = o.withFile(ctx, out, run)
 	case e.RemovedIn != 0:
 		err = copysearch.WithValue(ctx, &o.Common, moment.Value{TID: e.RemovedIn, Before: true}, out, run)
 	case o.at != "":
@@ -136,8 +137,12 @@ func runExport(ctx context.Context, o *exportOptions, out *ui.Console) error {
 		e.Seen = &restore.Seen{}
 		err = copysearch.FromAnyCopy(ctx, &o.Common, progress, run)
 	}
+	err = others.Finish(ctx, err)
 	if res.Objects == 0 {
 		return err
+	}
+	for _, note := range others.Unsearched() {
+		progress.Tell("note: " + note)
 	}
 	if ext := filepath.Ext(o.output); ext != "" && ext != ".zexp" && !out.JSON {
 		progress.Tell("note: the output is a .zexp file for Zope; for a file or a text as itself, use zodbrepl dump")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,9 +17,12 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore"
+	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
@@ -44,7 +46,9 @@ func lookCommand(c *app.Command) *app.Command {
 }
 
 var unusedWithData = app.Unused{Options: "repository scratch jobs",
-	Why: "cannot be used with --data, which is read as it is", When: app.With("data")}
+	Why: "cannot be used with --data, which is read as it is", When: func(v *app.Values) bool {
+		return v.Text("data") != "" && !timeline.IsSavedEnd(v.Text("data"))
+	}}
 
 const defaultScratch = "/var/tmp"
 
@@ -58,7 +62,8 @@ type objectOptions struct {
 func (o *objectOptions) objectFlags(own ...cli.Flag) []cli.Flag {
 	return o.WithPlace(slices.Concat([]cli.Flag{
 		app.TextFlag(&o.Repository, "repository r", "", "the `REPOSITORY`: a directory, or "+transport.RemoteForms()),
-		app.TextFlag(&o.Data, "data f", "", "read `DATA.FS` instead of a repository; a server may be using it"),
+		app.TextFlag(&o.Data, "data f", "",
+			"read `DATA.FS` instead of a repository; a server may be using it, or rejoin may have saved it"),
 		app.TextFlag(&o.path, "path", "", "the `PATH` of the object, such as /Plone/news"),
 		app.TextFlag(&o.oid, "oid", "", "the `OID` of the object, in hexadecimal, instead of a path"),
 		app.AtFlag(&o.at, "the newest that has the object"),
@@ -115,20 +120,25 @@ func (o *objectOptions) lookRequest(p *ui.StepProgress) (r browse.Request, err e
 	return r, err
 }
 
-// look calls ask with the copy that has the moment. With isSearch and without --at, it goes on to the other copies
-// until one has the object. ask may be called again after an error.
+// look calls ask with the copy that has the moment. With isSearch and without --at, that is any copy that can be read.
+// Unless HasOneAttempt is set, ask may be called again after an error.
 func (o *objectOptions) look(ctx context.Context, p *ui.StepProgress, isSearch bool,
-	ask func(browse.Request) error) error {
+	ask func(browse.Request) error) (err error) {
 	r, err := o.lookRequest(p)
 	if err != nil {
 		return err
 	}
+	others := copysearch.NewOthers(&o.Common, r.Log)
+	defer func() { err = others.Finish(ctx, err) }()
+
 	isAsked := false
-	o.HasOneAttempt = isSearch // it would go on past a damaged file, or could not take its output back
 	run := func(source backend.Place, at restore.Moment) error {
 		defer p.End()
 		if r.Repository, r.At, isAsked = source, at, true; at.TID != 0 && at.TID < r.Since {
 			return fault.New(fault.Usage, "%s: --since %q is after --at %q", o.Command, o.since, o.at)
+		}
+		if source != nil || o.Data == "" {
+			r.Others = others
 		}
 		return ask(r)
 	}
@@ -139,33 +149,22 @@ func (o *objectOptions) look(ctx context.Context, p *ui.StepProgress, isSearch b
 		if o.Data = r.Data; r.Data == "" {
 			return fault.New(fault.Usage, "%s: --repository or --data is required", o.Command)
 		}
-		at, err := o.momentInFile(ctx, p.Out)
-		if r.Blobs = cmp.Or(o.Blobs, o.blobsOfData()); err != nil {
-			return err
-		}
-		return run(nil, at)
+		r.Blobs = cmp.Or(o.Blobs, o.blobsOfData())
+		return o.withFile(ctx, p.Out, run)
 	}
 	v, err := o.ReadMoment(ctx, o.at, p.Out)
 	if err != nil {
 		return err
 	}
-	if isSearch = isSearch && o.at == ""; isSearch {
-		r.Seen = &restore.Seen{}
-	}
 	if o.at == "" && r.Data != "" { // no other copy is asked unless it is needed
 		err = copysearch.WithOwn(ctx, &o.Common, r.Log, run)
-		if r.Data = ""; !isSearch || !copysearch.MayBeElsewhere(err) && !errors.Is(err, browse.ErrUnsearched) ||
-			o.DB.OtherCopies(app.ShortPatience) == nil {
+		if !isSearch || !errors.Is(err, restore.ErrMomentMissing) {
 			return err
 		}
+		r.Data = "" // it cannot be read, and the repository has no backup
 	}
-	if searched := fmt.Sprint(r.Repository); isSearch {
-		return copysearch.FromAnyCopy(ctx, &o.Common, p, func(source backend.Place, at restore.Moment) error {
-			if source.String() == searched {
-				return err
-			}
-			return run(source, at)
-		})
+	if isSearch && o.at == "" {
+		return copysearch.FromAnyCopy(ctx, &o.Common, p, run)
 	}
 	if err = copysearch.WithValue(ctx, &o.Common, v, p.Out, run); !isAsked && r.Data != "" && v.HasTIDs() {
 		if live := run(nil, app.MomentOf(v)); !errors.Is(live, fault.Gap) {
@@ -175,13 +174,65 @@ func (o *objectOptions) look(ctx context.Context, p *ui.StepProgress, isSearch b
 	return err
 }
 
+// withFile calls run for --data, without a repository. If that is the saved end of a Data.fs whose beginning this host
+// no longer has, it calls run again with the backups: by default those that the node follows.
+func (o *objectOptions) withFile(ctx context.Context, out *ui.Console,
+	run func(backend.Place, restore.Moment) error) error {
+	at, err := o.momentInFile(ctx, out)
+	if err != nil {
+		return err
+	}
+	local := run(nil, at)
+	saved := timeline.SavedAt(o.Data)
+	if saved == nil || !errors.Is(local, timeline.ErrNoBase) {
+		return local
+	}
+
+	if o.Repository == "" {
+		db := o.DB
+		db.Data = saved.Data
+		followed, _, err := db.Followed()
+		if err != nil || followed.Name == "" {
+			return local
+		}
+		o.Repository, o.DB.Repository = followed.String(), followed
+	}
+
+	isRead := false
+	err = copysearch.WithValue(ctx, &o.Common, moment.Value{TID: saved.Common}, out,
+		func(source backend.Place, _ restore.Moment) error {
+			isRead = true
+			return run(source, at)
+		})
+	if err != nil && !isRead || errors.Is(err, restore.ErrMomentMissing) {
+		return fault.New(nil, "%v", local).Because(err).Remedy("%s", fault.Advice(local))
+	}
+	return err
+}
+
+// fileOptions returns the options with which a suggested command reads a Data.fs or a saved file as this one does.
+func (o *objectOptions) fileOptions(path string) []any {
+	options := []any{"-f", site.Absolute(path)}
+	if o.Blobs != "" {
+		options = append(options, "--blobs", site.Absolute(o.Blobs))
+	}
+	if !timeline.IsSavedEnd(path) {
+		return options
+	}
+
+	if o.scratch != defaultScratch {
+		options = append(options, "--scratch", site.Absolute(o.scratch))
+	}
+	if o.Storage != "" && !o.IsRepositoryTyped {
+		return append(options, optionsForBackups(&o.Common, "")...)
+	}
+	return append(options, optionsForBackups(&o.Common, o.Repository)...)
+}
+
 // suggest returns a command that reads the same Data.fs or repository.
 func (o *objectOptions) suggest(a app.Advisor, c fault.Command, from browse.Origin) string {
 	if from.Data != "" {
-		if c = c.With("-f", site.Absolute(from.Data)); o.Blobs != "" {
-			c = c.With("--blobs", site.Absolute(o.Blobs))
-		}
-		return c.String()
+		return c.With(o.fileOptions(from.Data)...).String()
 	}
 	if o.Storage == "" || o.IsRepositoryTyped {
 		c = c.With("-r", site.Absolute(from.Repository))
@@ -208,9 +259,16 @@ func (o *objectOptions) momentInFile(ctx context.Context, out *ui.Console) (at r
 // blobsOfData returns the blob directory of --data by the configuration, or else by the usual layouts; "" if there is
 // none. A wrong one does no harm: a blob's name has its oid and its tid.
 func (o *objectOptions) blobsOfData() string {
+	data := strings.TrimSuffix(o.Data, ".old")
+	if saved := timeline.SavedAt(o.Data); saved != nil {
+		data = saved.Data
+		if st, _, _ := node.ReadState(data); st.Blobs != nil {
+			return st.Blobs.Directory
+		}
+	}
 	all, _ := o.AnyFile().Databases()
 	for _, s := range all {
-		if site.IsSamePath(s.Data, strings.TrimSuffix(o.Data, ".old")) {
+		if site.IsSamePath(s.Data, data) {
 			return s.Blobs
 		}
 	}

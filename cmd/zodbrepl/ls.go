@@ -27,8 +27,11 @@ func lsCommand() *app.Command {
 files, and who changed them last. For the backups themselves, use list.
 
 --deleted lists what was removed anywhere below the folder, the last first,
-each with the command that exports it. It reads the earlier chains for the
-time before the last pack; --since ends that search.`,
+each with the command that exports it. It reads the earlier chains of all
+copies for the time before the last pack; --since ends that search.
+
+For a file that rejoin has saved, and without PATH, ls also lists the items
+that the lost transactions changed, with the commands that get them out.`,
 		Example: "zodbrepl ls /Plone/news --at 'last tuesday' -r /var/backups/zodb",
 		Usual:   "repository data at deleted since",
 		Unused: []app.Unused{{Options: "since", Why: "requires --deleted",
@@ -51,7 +54,8 @@ func (o *lsOptions) Flags() []cli.Flag {
 func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	var l browse.Listing
 	progress, items := o.NewProgress(out), &itemPrinter{out: out}
-	err := o.look(ctx, progress, o.deleted, func(r browse.Request) (err error) {
+	o.HasOneAttempt = o.deleted // it would go on past a damaged file
+	err := o.look(ctx, progress, true, func(r browse.Request) (err error) {
 		if o.deleted {
 			l, err = browse.Removed(ctx, r)
 			return err
@@ -66,6 +70,9 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	case err != nil:
 		return err
 	case !o.deleted:
+		if l.Lost != nil {
+			lostWork{l.Lost, o.fileOptions(l.Data)}.addCommands()
+		}
 		return cmp.Or(items.end(l), l.Err())
 	}
 	advisor := o.Advisor()
@@ -120,6 +127,10 @@ func (p *itemPrinter) end(l browse.Listing) error {
 	if !p.out.JSON || p.count == 0 {
 		return p.out.Report(l, func(w io.Writer) {
 			fmt.Fprintln(w, fault.Count(p.count, "item"))
+			if l.Lost != nil {
+				fmt.Fprintln(w)
+				lostWork{Work: l.Lost}.print(w, len(l.Lost.Items))
+			}
 			render.PrintCaveats(w, &l.Answer)
 		})
 	}

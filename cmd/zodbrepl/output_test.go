@@ -27,7 +27,7 @@ func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 	var promotion standby.PromoteResult
 	promotion.Blobs, promotion.BlobCheck = &node.Blobs{}, &standby.BlobCheck{Next: next}
 	render.PrintBlobCheck(&promoted, promotion)
-	printRejoin(&rejoined, rejoin.Result{Way: rejoin.Nothing, Next: next})
+	printRejoin(&rejoined, rejoin.Result{Way: rejoin.Nothing, Next: next}, lostWork{})
 	var status monitor.Status
 	status.Data = "Data.fs"
 	status.Condition.Next = next

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -17,6 +19,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/browse"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/audit"
 	"zodbrepl/internal/sys/timeout"
@@ -34,11 +37,14 @@ func rejoinCommand() *app.Command {
 this node has in DATA.FS.diverged-TID (TID is the last common transaction)
 and lists it in DATA.FS.diverged-TID.txt. Then it truncates Data.fs to the
 end of an increment, so that watch continues with deltas. No transaction is
-discarded: inspect lists the saved file, and diff compares it. The common
-part of Data.fs is not read. With --blobs, the blobs of the saved
-transactions are kept in DATA.FS.diverged-TID.blobs, a ZODB blob directory.
-When watch later removes a blob from DIR that the saved file refers to, it
-keeps the blob there, too.
+discarded. With --blobs, the blobs of the saved transactions are kept in
+DATA.FS.diverged-TID.blobs, a ZODB blob directory. When watch later removes a
+blob from DIR that the saved file refers to, it keeps the blob there, too.
+
+The report names the changed items by path, title and user, with the dump and
+export commands that get each out of the saved file. The search ends after
+15 seconds; ls -f DATA.FS.diverged-TID repeats it without a limit. inspect
+lists the saved transactions, and diff compares them.
 
 If the new master was packed since, the two files differ nearly everywhere.
 Then rejoin renames the whole old Data.fs to DATA.FS.diverged-TID, and watch
@@ -86,6 +92,15 @@ func (o *rejoinOptions) Flags() []cli.Flag {
 	)
 }
 
+// rejoinDocument is the result in JSON.
+type rejoinDocument struct {
+	rejoin.Result
+	Lost *browse.Work `json:"lost_work,omitempty"`
+}
+
+// LegacyName implements the interface of ui.DocumentOf.
+func (d rejoinDocument) LegacyName() string { return ui.DocumentOf(d.Result) }
+
 func runRejoin(ctx context.Context, o *rejoinOptions, out *ui.Console) (any, error) {
 	source, err := o.Open(o.From, out.Logger())
 	if err != nil {
@@ -95,6 +110,14 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *ui.Console) (any, err
 	r := rejoin.Options{Data: o.Data, Source: source, Blobs: o.Blobs, DryRun: o.DryRun,
 		YieldPromotion: o.yieldPromotion, Log: out.Logger()}
 	r.Next = o.Advisor().Complete(fault.Run("watch", "--from", "REPOSITORY", "--data", "DATA.FS")).String()
+	var lost lostWork
+	r.Summary = func(ctx context.Context, res rejoin.Result) string {
+		lost = lostWork{findLostWork(ctx, o.NewProgress(out), res), o.savedOptions(res)}
+		lost.addCommands()
+		var text strings.Builder
+		lost.print(&text, len(lost.Items))
+		return text.String()
+	}
 	res, err := rejoin.Run(ctx, r)
 	if errors.Is(err, fault.Refused) {
 		stale := timeout.Do(ctx, timeout.Limit{Where: source, After: otherCopiesLimit},
@@ -112,18 +135,48 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *ui.Console) (any, err
 		r.Log.Warn("this is the repository of this host, and it has no transaction of the new master yet",
 			"repository", source, "next", "make the new master ship there, or give watch one of its targets as --from")
 	}
-	return res, out.Report(res, func(w io.Writer) {
+	if res.DryRun && res.Only.Transactions > 0 && !isDiscarded(out.Stdout) {
+		lost.Work = findLostWork(ctx, o.NewProgress(out), res)
+	}
+	return res, out.Report(rejoinDocument{res, lost.Work}, func(w io.Writer) {
+		res := res
+		if ui.IsTerminal(out.Stdout) && lost.Work != nil && lost.Items != nil {
+			res.Shown = nil // the items say more than the oids
+		}
 		isUsual := res.Way == rejoin.Deltas && !res.Only.Packed && (res.Only.Blobs == 0 || res.SavedBlobs != "")
 		if ui.IsTerminal(out.Stdout) && isUsual && res.Only.Transactions > 0 && !res.DryRun {
-			printRejoinBriefly(w, res)
+			printRejoinBriefly(w, res, lost)
 		} else {
-			printRejoin(w, res)
+			printRejoin(w, res, lost)
 		}
 	})
 }
 
+// savedOptions returns the options with which a command reads the saved file.
+func (o *rejoinOptions) savedOptions(res rejoin.Result) []any {
+	options := []any{"-f", res.Saved}
+	switch {
+	case res.Way == rejoin.Full:
+		return options
+	case o.Storage != "" && o.DB.Configured.Has(o.DB.From):
+		return append(options, optionsForBackups(&o.Common, "")...)
+	}
+	return append(options, optionsForBackups(&o.Common, o.From)...)
+}
+
+// isDiscarded reports whether nobody reads an output. The check of keepalived makes such a dry run every few seconds.
+func isDiscarded(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	output, err1 := f.Stat()
+	null, err2 := os.Stat(os.DevNull)
+	return err1 == nil && err2 == nil && os.SameFile(output, null)
+}
+
 // printRejoinBriefly tells a person of the transactions that were saved. Their list has the details.
-func printRejoinBriefly(w io.Writer, r rejoin.Result) {
+func printRejoinBriefly(w io.Writer, r rejoin.Result, lost lostWork) {
 	plain.Fprintf(w, "%s is a standby of %s (epoch %d, written by %s, the new master)\n", r.Data, r.Source,
 		r.Epoch, r.Host)
 	plain.Fprintf(w, "removed from Data.fs: %s after %s, which %s never received\n",
@@ -132,12 +185,13 @@ func printRejoinBriefly(w io.Writer, r rejoin.Result) {
 	if r.SavedBlobs != "" {
 		plain.Fprintf(w, "  blobs saved in %s\n", r.SavedBlobs)
 	}
+	lost.print(w, shownItems)
 	ui.PrintNext(w, "", r.Next)
 	ui.PrintNext(w, "", fmt.Sprintf("read the list in %s.txt, and redo on %s the changes that you need", r.Saved,
 		r.Host))
 }
 
-func printRejoin(w io.Writer, r rejoin.Result) {
+func printRejoin(w io.Writer, r rejoin.Result, lost lostWork) {
 	if r.Way == rejoin.Nothing {
 		plain.Fprintf(w, "%s is a standby of this history already, at position %d: there is nothing to do; watch "+
 			"continues\n", r.Data, r.Common.Position)
@@ -159,6 +213,7 @@ func printRejoin(w io.Writer, r rejoin.Result) {
 			ui.TIDTimeText(r.Common.LastTID), r.Common.Position)
 	}
 	printOnly(w, r)
+	lost.print(w, shownItems)
 	if r.Saved != "" {
 		what := "everything that only this node has"
 		if r.Way == rejoin.Full {
@@ -225,7 +280,7 @@ func printOnly(w io.Writer, r rejoin.Result) {
 	for _, c := range r.Shown {
 		_ = c.Print(w)
 	}
-	if more := o.Transactions - int64(len(r.Shown)); more > 0 {
+	if more := o.Transactions - int64(len(r.Shown)); more > 0 && r.Shown != nil {
 		plain.Fprintf(w, "and %d more\n", more)
 	}
 }

@@ -29,7 +29,6 @@ import (
 	"zodbrepl/restore/export"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/monitor"
-	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 )
@@ -70,7 +69,7 @@ var documents = map[string][]any{
 	"promote":  {standby.PromoteResult{}},
 	"prune":    {retention.Result{}},
 	"recover":  {restore.RecoverResult{}},
-	"rejoin":   {rejoin.Result{}},
+	"rejoin":   {rejoinDocument{}},
 	"repair":   {repairDocument{}},
 	"retire":   {retire.Result{}},
 	"show":     {browse.Object{}},
@@ -126,7 +125,7 @@ func (r *reflection) value(t reflect.Type) object {
 
 // releasedNames gives a type the name that it has in the released schemas.
 var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
-	"main.repairDocument", "repair.Result",
+	"main.repairDocument", "repair.Result", "main.rejoinDocument", "rejoin.Result",
 	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
 	"verify.", "incremental.",
 	"browse.", "look.", "patchstate.", "patching.", "setup.Result", "initDocument", "setup.", "",

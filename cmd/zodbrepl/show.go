@@ -25,8 +25,8 @@ func showCommand() *app.Command {
 writes a whole text.
 
 --history lists its revisions, the last first, with the user and the changed
-attributes. It reads the earlier chains for the time before the last pack;
---since ends that search.
+attributes. It reads the earlier chains of all copies for the time before
+the last pack; --since ends that search.
 
 --referrers lists the objects that refer to it, and its path from the root.
 This reads every object of the database.`,
@@ -62,7 +62,8 @@ func runShow(ctx context.Context, o *showOptions, out *ui.Console) error {
 		ask, details = browse.Referrers, printReferrers
 	}
 	var res browse.Object
-	err := o.look(ctx, o.NewProgress(out), o.history, func(r browse.Request) (err error) {
+	o.HasOneAttempt = o.history // it would go on past a damaged file
+	err := o.look(ctx, o.NewProgress(out), true, func(r browse.Request) (err error) {
 		res, err = ask(ctx, r)
 		return err
 	})

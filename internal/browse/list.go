@@ -37,6 +37,8 @@ type Listing struct {
 	Removed []Removal `json:"removed_items,omitempty"`
 	// Since is the transaction before which no removal is known; 0: all that were asked for are.
 	Since filestorage.TID `json:"known_since_tid,omitzero"`
+	// Lost is set for a file that rejoin has saved, if the request has no object and no moment.
+	Lost *Work `json:"lost_work,omitempty"`
 }
 
 // batchSize is how many items are in memory at once.
@@ -76,6 +78,10 @@ func List(ctx context.Context, r Request, each func(*Answer, []Item) error) (l L
 			if l.read(found.View.Walk(ctx), &self, found.IsZope); !self.IsContainer {
 				batch = []Item{self}
 			}
+		}
+		if saved := timeline.SavedAt(r.Data); saved != nil && r.Path == "" && r.OID == nil && !r.IsExact {
+			r.Since = saved.Common
+			l.Lost = new(workIn(ctx, f.View, r))
 		}
 		return cmp.Or(ctx.Err(), flush())
 	})

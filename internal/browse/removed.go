@@ -3,6 +3,7 @@ package browse
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -42,16 +43,25 @@ const (
 // that went with their folder. It reads the earlier chains until it has a history without a pack, back to Since.
 func Removed(ctx context.Context, r Request) (l Listing, err error) {
 	s := &removals{search: newSearch(r, &l.Answer), all: map[identity]Removal{}}
-	s.goesOn = true
 	err = s.each(ctx, func(f *timeline.File, found *graph.Found) (more bool, err error) {
+		packedTo, err := f.PackedTo(ctx, r.Since)
+		if err != nil {
+			return false, err
+		}
+		// Another copy may have a later state, or one that a failover has abandoned. Its items were not removed.
+		isOfOtherCopy := fmt.Sprint(f.Repository) != fmt.Sprint(r.Repository)
+		if isOfOtherCopy && s.isFound && found == nil && packedTo >= l.Since {
+			return true, nil
+		}
+
 		if err := s.read(ctx, f, found); err != nil {
 			return false, err
 		}
 		if last, _, err := f.Last(); err == nil && last.TID < l.Since {
 			l.warn("no backup here has the changes between %s and %s", tidText(last.TID), tidText(l.Since))
 		}
-		l.Since, err = f.PackedTo(ctx, r.Since)
-		return l.Since != 0 && !s.isFull, err
+		l.Since = packedTo
+		return l.Since != 0 && !s.isFull, nil
 	})
 	l.Removed = s.newest()
 	for _, r := range l.Removed {

@@ -15,16 +15,13 @@ import (
 	"zodbrepl/restore"
 )
 
-// ErrUnsearched is matched by the error of a search that has not found the object, and could not read all chains.
-var ErrUnsearched = errors.New("not searched")
-
 // search finds the object of a request, and says in the answer what it has found.
 type search struct {
 	Request
 	answer *Answer
 	path   *graph.Path // nil with an oid
-	// goesOn: without IsExact, the earlier chains are searched too.
-	goesOn bool
+	// readsOneFile: the earlier chains are not searched, as with IsExact.
+	readsOneFile bool
 	// acceptsDamage: an oid need not be readable.
 	acceptsDamage bool
 	missed        *graph.Found // the object before its removal, if the exact moment does not have it
@@ -65,7 +62,7 @@ func (s *search) origin(f *timeline.File) Origin {
 	if f.Chain == "" {
 		return Origin{Data: s.Data}
 	}
-	return Origin{Repository: s.Repository.String(), Chain: f.Chain}
+	return Origin{Repository: f.Repository.String(), Chain: f.Chain}
 }
 
 // once calls use with the object.
@@ -84,16 +81,16 @@ func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found
 // all other files. An error after the object was found is a problem of the answer.
 func (s *search) each(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
 	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
-		f.MaxExpanded, s.doubt = maxExpanded, cmp.Or(s.doubt, f.Doubt)
+		f.MaxExpanded, s.doubt = maxExpanded, cmp.Or(s.doubt, f.Altered, f.Doubt)
 		var found *graph.Found
 		if !s.isFound {
-			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || !s.goesOn) {
+			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || s.readsOneFile) {
 				return false, err
 			}
 		}
 		if f.Damage != nil && s.isFound {
 			s.answer.problem("", fault.New(fault.Corrupt, "%s may have damaged records: %v", f.Scan.Name(), f.Damage).
-				Remedy("choose an earlier chain with --at: %s", fault.Run("list", "-r", s.Repository)))
+				Remedy("choose an earlier chain with --at: %s", fault.Run("list", "-r", f.Repository)))
 		}
 		more, err = use(f, found)
 		return more || !s.isFound, err
@@ -107,9 +104,12 @@ func (s *search) each(ctx context.Context, use func(f *timeline.File, found *gra
 	case s.isFound:
 		s.answer.problem("", err)
 		s.answer.problem("", s.doubt)
+		if s.Others != nil {
+			s.answer.Warnings = append(s.answer.Warnings, s.Others.Unsearched()...)
+		}
 		return nil
 	case err != nil && s.read != nil:
-		return fault.New(ErrUnsearched, "%s does not have %s%s; the search has failed", s.read[0], s.subject(),
+		return fault.New(nil, "%s does not have %s%s; the search has failed", s.read[0], s.subject(),
 			s.path.Hint()).Because(err)
 	}
 	return cmp.Or(err, s.notFound())
@@ -179,7 +179,7 @@ func (s *search) notFound() error {
 
 // whyNoEarlier returns why a history ends at a pack. A chain that has lost a file is a problem of the answer.
 func (s *search) whyNoEarlier(ctx context.Context) string {
-	if s.Repository == nil {
+	if s.Repository == nil || timeline.IsSavedEnd(s.Data) {
 		return "a pack has removed them; -r reads the backups"
 	}
 	if c, err := catalog.Read(ctx, s.Repository, catalog.Options{}); err == nil {
@@ -192,7 +192,7 @@ func (s *search) whyNoEarlier(ctx context.Context) string {
 				Remedy("%s", fault.Run("verify", "-r", s.Repository)))
 		}
 	}
-	return "no earlier backup was read; if a target retains more, give it with -r"
+	return "no earlier backup was read; if another copy retains more, give it with -r"
 }
 
 // makeMap makes a map whose unreadable objects are problems of the answer.

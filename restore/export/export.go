@@ -12,11 +12,12 @@ import (
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/restore"
 )
 
 // Options say what to export, from where and to where. They need Source or Data; Path, OID or RemovedIn; and Output
-// unless DryRun is set.
+// unless DryRun is set. The end of a Data.fs that rejoin has saved may need both: Source has its beginning.
 type Options struct {
 	Source  backend.Source // a repository
 	Scratch string         // the directory that gets a temporary Data.fs of Source
@@ -49,6 +50,8 @@ type Options struct {
 
 	// Seen, unless it is nil, skips the chains that were searched in another copy of the repository.
 	Seen *restore.Seen
+	// Others, unless it is nil, are searched together with Source.
+	Others catalog.OtherCopies
 }
 
 // Result describes the export that was written, or with DryRun would be written.
@@ -106,7 +109,8 @@ type Removal struct {
 }
 
 // Run finds an object and exports it. The output is unchanged after an error, with one exception: the error is of
-// kind Corrupt, and the result is complete, if the chain is known to have been made of a damaged Data.fs.
+// kind Corrupt, and the result is complete, if the chain is known to have been made of a damaged Data.fs, or if a
+// saved file differs from its hash.
 //
 // Other errors match ErrNotFound, or are those of restore.Recover.
 func Run(ctx context.Context, o Options) (Result, error) {
@@ -130,7 +134,9 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	case e.damage != nil:
 		return e.res, fault.New(fault.Corrupt, "the export may have damaged records: the chain %s was made of a "+
 			"damaged Data.fs", e.res.Chain).Keeping("the export is complete, perhaps with that damage").
-			Remedy("to be sure, export from an earlier chain with --at: %s", fault.Run("list", "-r", o.Source))
+			Remedy("to be sure, export from an earlier chain with --at: %s", fault.Run("list", "-r", e.Source))
+	case e.altered != nil:
+		return e.res, fault.New(nil, "").Because(e.altered).Keeping("the export is complete, perhaps with that damage")
 	}
 	return e.res, nil
 }
@@ -142,6 +148,7 @@ type exporter struct {
 	searched int          // files that did not have the object
 	missed   *graph.Found // the object before it was removed, if the given moment does not have it
 	damage   error        // of the chain that had it
+	altered  error        // see timeline.File
 	res      Result
 }
 
@@ -155,18 +162,22 @@ func (e *exporter) moment() restore.Moment {
 
 func (e *exporter) search(ctx context.Context) error {
 	s := timeline.Source{Data: e.Data, Blobs: e.Blobs, Repository: e.Source, At: e.moment(), Scratch: e.Scratch,
-		Jobs: e.Jobs, Seen: e.Seen, Log: e.Log, Progress: e.Progress, Tell: e.announce}
-	if e.Source != nil {
+		Jobs: e.Jobs, Seen: e.Seen, Others: e.Others, Log: e.Log, Progress: e.Progress, Tell: e.announce}
+	if e.Source != nil && !timeline.IsSavedEnd(e.Data) {
 		s.Data, e.res.Repository = "", e.Source.String()
 	}
 	done := false
 	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
-		e.res.Chain, e.damage = f.Chain, f.Damage
+		e.res.Chain, e.damage, e.altered = f.Chain, f.Damage, f.Altered
+		e.Source = f.Repository
 		done, err = e.exportFrom(ctx, f)
 		return !done && e.At == nil && e.RemovedIn == 0, err
 	})
 	if err == nil && !done {
 		return e.notFound(cmp.Or(e.res.Repository, e.Data))
+	}
+	if e.res.Chain != "" {
+		e.res.Repository = e.Source.String()
 	}
 	return err
 }

@@ -47,7 +47,7 @@ func (r *rejoin) list(ctx context.Context) error {
 	return nil
 }
 
-// listing writes the text of the listing to w. A repeated run writes the same text.
+// listing writes the text of the listing to w.
 func (r *rejoin) listing(ctx context.Context, w io.Writer) error {
 	res := &r.res
 	if r.file == nil {
@@ -61,6 +61,9 @@ func (r *rejoin) listing(ctx context.Context, w io.Writer) error {
 			"transactions.")
 	}
 	plain.Fprintf(w, "Read them with: zodbrepl inspect --from %s %s\n\n", res.Common.LastTID+1, fault.Quote(res.Saved))
+	if r.Summary != nil && res.Only.Transactions > 0 {
+		fmt.Fprintln(w, r.Summary(ctx, *res))
+	}
 	for t, err := range r.transactions(ctx, res.Common.Position) {
 		if err != nil {
 			return err

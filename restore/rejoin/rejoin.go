@@ -34,6 +34,9 @@ type Options struct {
 	Blobs string
 	// Next is the command line that starts watch afterwards. "": one with the paths above.
 	Next string
+	// Summary returns a text for the listing of the saved file, which precedes the transactions. It is called while
+	// Data.fs is still unchanged, and not with DryRun. May be nil.
+	Summary func(context.Context, Result) string
 	// DryRun only reports the plan.
 	DryRun bool
 	Log    *slog.Logger // nil: discarded

@@ -24,7 +24,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/browse/graph", "filestorage filestorage/objects internal/fault internal/streams internal/zodb/pickle"},
 	{"internal/browse/graph/graphtest", "filestorage fixtures"},
 	{"internal/browse/timeline", "internal/... filestorage incremental/backend incremental/blob " +
-		"incremental/repository restore"},
+		"incremental/repository restore restore/diff"},
 	{"internal/fault", "internal/text/plain"},
 	{"internal/health/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
 		"incremental/hints incremental/history incremental/journal incremental/repository"},

@@ -142,3 +142,29 @@ func (it *Item) Digests() map[string]uint64 {
 	}
 	return digests
 }
+
+// bookkeeping are the attributes that change when a folder gains a member, or when somebody opens an edit form.
+var bookkeeping = []string{"_objects", "_tree", "_count", "_mt_index", "modification_date", "_dav_writelocks",
+	"__annotations__"}
+
+// EditedDigests is Digests without the members of a container, and without bookkeeping.
+func (it *Item) EditedDigests() map[string]uint64 {
+	digests := it.Digests()
+	for _, a := range it.Attributes {
+		if _, refers := a.Reference(); refers && a.isMember || slices.Contains(bookkeeping, a.Name) {
+			delete(digests, a.Name)
+		}
+	}
+	return digests
+}
+
+// IsCatalog reports whether the item is a ZCatalog, which only indexes other items.
+func (it *Item) IsCatalog() bool {
+	_, ok := it.Item("_catalog")
+	return ok && it.IsFolder() && !it.IsContent()
+}
+
+// IsContent reports whether the item has a file or a text, or is of one of Plone's content types.
+func (it *Item) IsContent() bool {
+	return it.Files != nil || it.text("portal_type", "_plone.uuid") != ""
+}

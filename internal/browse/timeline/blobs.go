@@ -34,10 +34,15 @@ func OpenTrees(dir string) *Trees {
 		return &Trees{none: err}
 	}
 	t := &Trees{All: []*blob.Tree{tree}}
-	if old, err := blob.OpenDirectory(dir + ".old"); err == nil {
-		t.All = append(t.All, old)
-	}
+	t.add(dir + ".old")
 	return t
+}
+
+// add adds a directory if it can be opened.
+func (t *Trees) add(dir string) {
+	if tree, err := blob.OpenDirectory(dir); err == nil {
+		t.All, t.none = append(t.All, tree), nil
+	}
 }
 
 // Close closes the directories.
@@ -139,7 +144,7 @@ func (f *File) Sources(one blob.Blob) (all []blob.Source, _ error) {
 		all = append(all, t)
 	}
 	if one.State == blob.Stored {
-		all = append(all, blob.In(f.source.Repository))
+		all = append(all, blob.In(f.Repository))
 	}
 	if all == nil {
 		return nil, fault.New(fs.ErrNotExist, "the %s", one.ID).Because(f.trees.none)

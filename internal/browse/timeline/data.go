@@ -28,8 +28,8 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 			file.Close()
 		}
 	}()
-	f := &File{source: s}
-	if f.Scan, err = filestorage.NewFile(lowimpact.Open(file), s.Data); err != nil {
+	scan, err := filestorage.NewFile(lowimpact.Open(file), s.Data)
+	if err != nil {
 		return nil, nil, err
 	}
 	direct, err := filestorage.NewFile(filestorage.OSFile{File: file}, s.Data)
@@ -37,22 +37,31 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 		return nil, nil, err
 	}
 	witness := s.witness(ctx) // first, because a live backup is never ahead of the file
+	f, err := s.openFile(ctx, direct, scan, witness)
+	if err == nil && s.Repository != nil {
+		f.Repository, f.describe = s.Repository, describer(s.Repository)
+	}
+	return f, file, err
+}
+
+// openFile is openData for a file that is open. direct and scan have the same bytes.
+func (s *Source) openFile(ctx context.Context, direct, scan *filestorage.File,
+	witness filestorage.TID) (*File, error) {
+	f := &File{Scan: scan}
 	committed, err := f.Scan.LastCommit(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	if s.Repository != nil {
-		f.describe = describer(s.Repository)
-	}
-	if committed.Tail == filestorage.TailTorn || committed.Tail == filestorage.TailDamaged {
+	isTorn := committed.Tail == filestorage.TailTorn && s.saved == nil // a master that dies leaves such an end
+	if isTorn || committed.Tail == filestorage.TailDamaged {
 		f.Doubt = fault.New(fault.Corrupt, "the end of %s cannot be read, so later changes may be missing: %s", s.Data,
 			committed.Reason).Remedy("%s", fault.Run("check-fs", "-f", s.Data))
 	}
 	switch has, err := hasHistory(ctx, graph.NewView(direct, nil, committed.End), witness); {
 	case err != nil:
-		return nil, nil, err
+		return nil, err
 	case !has && s.IsExact:
-		return nil, nil, fault.New(fault.Gap, "%s does not have the transaction %s", s.Data, witness)
+		return nil, fault.New(fault.Gap, "%s does not have the transaction %s", s.Data, witness)
 	case !has:
 		f.Doubt = fault.New(nil, "%s does not have the last transaction of the backups", s.Data).
 			Remedy("to read the backups, add --at latest")
@@ -64,12 +73,12 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 	}
 	if s.UsesIndex {
 		if f.View, err = s.byIndexFile(ctx, direct, f.Scan, committed.End); err == nil || errors.Is(err, fault.Gap) {
-			return f, file, err
+			return f, err
 		}
 	}
 	index, end, err := s.scan(ctx, f.Scan, committed.End)
 	f.View = graph.NewView(direct, index, end)
-	return f, file, err
+	return f, err
 }
 
 // witness returns the last transaction of the backups that have the moment, 0 if that is not known.

@@ -4,6 +4,8 @@
 //	s := timeline.Source{Data: "Data.fs", Repository: repo, Scratch: "/var/tmp"}
 //	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) { ... f.Locate(ctx, path) ... })
 //
+// The Data.fs may be a file that rejoin has saved: see [Saved].
+//
 // It changes and locks neither. Only a chain needs scratch space, and only one at a time.
 package timeline
 
@@ -20,8 +22,10 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/restore"
+	"zodbrepl/restore/diff"
 )
 
 // ErrNotFound is matched by the error about an object that no state of a search has.
@@ -39,10 +43,14 @@ type Source struct {
 	UsesIndex bool
 	Jobs      int
 	Seen      *restore.Seen
+	// Others have earlier chains too; may be nil.
+	Others catalog.OtherCopies
 
 	Log      *slog.Logger
 	Progress backend.Progress  // may be nil
 	Tell     func(line string) // gets what a waiting person should know
+
+	saved *Saved // nil: rejoin has not saved Data
 }
 
 // File is a Data.fs or a chain, up to the moment.
@@ -51,12 +59,15 @@ type File struct {
 	// Scan is the same file for reading all of it, without evicting a server's pages from the cache.
 	Scan  *filestorage.File
 	Chain repository.Stamp // "": it is Source.Data
+	// Repository is the copy that has the chain, or the backups of Source.Data; nil: there is none.
+	Repository backend.Source
 	// Damage is the error about a chain that was made of a damaged Data.fs; nil: none is known.
 	Damage error
 	// Doubt says why Source.Data may be missing the last transactions up to the moment; nil: nothing suggests that.
 	Doubt error
+	// Altered is the error about a saved file that differs from its hash.
+	Altered error
 
-	source   *Source
 	describe func(context.Context, []blob.Blob) error // nil: there is no repository
 	trees    *Trees
 }
@@ -66,18 +77,24 @@ type File struct {
 func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)) error {
 	trees := OpenTrees(s.Blobs)
 	defer trees.Close()
-	o := restore.SnapshotOptions{Source: s.Repository, At: s.At, Scratch: s.Scratch, Jobs: s.Jobs, Log: s.Log,
-		Progress: s.Progress, Seen: s.Seen, Earlier: true, Announce: func(chain repository.Stamp, size int64) {
-			s.Tell(fmt.Sprintf("reading the chain %s into %s of scratch space in %s", chain, units.Bytes(size),
-				s.Scratch))
-		}}
+	s.saved = SavedAt(s.Data)
+	if s.saved != nil && (s.saved.IsEnd || s.Repository == nil) {
+		trees.add(s.Data + diff.BlobsExt)
+		return s.useSaved(ctx, func(f *File) error {
+			f.trees = trees
+			_, err := use(f)
+			return err
+		})
+	}
+
+	o := s.snapshotOptions()
 	if s.Data != "" {
 		f, closer, err := s.openData(ctx)
 		switch {
 		case err == nil:
 			defer closer.Close()
 			f.trees, o.Beside = trees, f.File()
-			if more, err := use(f); !more || err != nil || s.Repository == nil {
+			if more, err := use(f); !more || err != nil || s.Repository == nil && s.Others == nil {
 				return err
 			}
 		case s.Repository == nil || ctx.Err() != nil:
@@ -91,7 +108,8 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 	}
 	isFirst := o.Beside == nil
 	return restore.Snapshots(ctx, o, func(c *restore.Snapshot) (ok bool, err error) {
-		f := &File{graph.NewView(c.File, c.Index, c.End), c.File, c.Chain, c.Damage, nil, &s, c.Describe, trees}
+		f := &File{View: graph.NewView(c.File, c.Index, c.End), Scan: c.File, Chain: c.Chain, Repository: c.Source,
+			Damage: c.Damage, describe: c.Describe, trees: trees}
 		if !isFirst && s.At.TID != 0 {
 			if f.View, ok, err = f.UpTo(ctx, s.At.TID); !ok {
 				return true, err
@@ -100,6 +118,14 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 		isFirst = false
 		return use(f)
 	})
+}
+
+func (s *Source) snapshotOptions() restore.SnapshotOptions {
+	announce := func(chain repository.Stamp, size int64) {
+		s.Tell(fmt.Sprintf("reading the chain %s into %s of scratch space in %s", chain, units.Bytes(size), s.Scratch))
+	}
+	return restore.SnapshotOptions{Source: s.Repository, Others: s.Others, At: s.At, Scratch: s.Scratch, Jobs: s.Jobs,
+		Log: s.Log, Progress: s.Progress, Seen: s.Seen, Earlier: true, Announce: announce}
 }
 
 // PackedTo returns the last transaction that a pack has changed, unless it is not after since. Else it returns 0.

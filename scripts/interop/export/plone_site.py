@@ -1,6 +1,6 @@
 """Makes a Plone instance in DIRECTORY, or prints as JSON what its site has.
 
-Usage: plone_site.py make|extend|facts DIRECTORY
+Usage: plone_site.py make|extend|edit|facts DIRECTORY
 """
 
 import io
@@ -8,6 +8,7 @@ import json
 import random
 import sys
 from pathlib import Path
+from typing import Any
 
 import transaction
 import Zope2
@@ -114,6 +115,19 @@ def extend(site):
     transaction.commit()
 
 
+def edit(site: Any) -> None:
+    """Uploads a file, and moves a page."""
+    from plone.dexterity.utils import createContentInContainer as create
+    from plone.namedfile.file import NamedBlobFile
+
+    setSite(site)
+    upload = NamedBlobFile(random.Random(3).randbytes(200_000), filename="minutes.pdf")
+    create(site["news"]["year-1"], "File", title="Minutes", file=upload)
+    site["news"].manage_pasteObjects(site.manage_cutObjects(["later"]))
+    transaction.get().user = "editor"
+    transaction.commit()
+
+
 def facts(site):
     from plone.app.discussion.interfaces import IConversation
     from zc.relation.interfaces import ICatalog
@@ -158,6 +172,8 @@ def main(action, home):
         make(app)
     elif action == "extend":
         extend(app["Plone"])
+    elif action == "edit":
+        edit(app["Plone"])
     print(json.dumps(facts(app["Plone"])))
     transaction.abort()
     Zope2.DB.close()

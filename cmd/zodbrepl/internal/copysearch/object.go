@@ -9,33 +9,23 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/restore"
 )
 
-// FromAnyCopy looks for the newest moment that has an object: in the newest copy, and then in the others, which may
-// keep older chains. It returns the first error if no copy has the object, with the copies that cannot be read.
+// FromAnyCopy begins the search for an object: it calls run with the newest copy, or else with the first that can be
+// read. The search continues in [Others]. If no copy can be read, the error names each.
 func FromAnyCopy(ctx context.Context, c *app.Common, progress *ui.StepProgress,
 	run func(backend.Place, restore.Moment) error) error {
 	s, err := newSearch(c, progress.Out.Logger())
 	if err != nil && (errors.Is(err, fault.Usage) || s.copies == nil) {
 		return err
 	}
-	var first *restore.Location // of the first copy that has backups
+	var same sameDatabase
 	var searched string
-	// With other copies, each must be readable and of the same database: nearly every site has a /Plone/news.
 	try := func(source backend.Place, at restore.Moment) error {
 		if searched = source.String(); s.copies != nil {
-			l, err := restore.Locate(ctx, source, at)
-			if first != nil && err == nil && !first.Admits(l) {
-				return unsearched{errors.New("it is not known to have the same database")}
-			}
-			if first == nil && (err == nil || l.Lineage != "") {
-				first = &l
-			}
-			if err != nil && !catalog.MayHelp(err) {
+			if err := same.check(ctx, source); err != nil {
 				return unsearched{err}
 			}
 		}
@@ -52,7 +42,7 @@ func FromAnyCopy(ctx context.Context, c *app.Common, progress *ui.StepProgress,
 	}
 	last, newest := err, searched
 	for _, other := range all {
-		if !MayBeElsewhere(last) || ctx.Err() != nil {
+		if !isUnsearched(last) || ctx.Err() != nil {
 			return last
 		}
 		source, failed := c.OpenUnsealed(other.where.String(), s.log)
@@ -73,7 +63,7 @@ func FromAnyCopy(ctx context.Context, c *app.Common, progress *ui.StepProgress,
 			err = fault.New(nil, "%s was not searched (%v)", other, last).Because(err)
 		}
 	}
-	if !MayBeElsewhere(last) {
+	if !isUnsearched(last) {
 		return last
 	}
 	return err
@@ -84,11 +74,8 @@ type unsearched struct{ error }
 
 func (u unsearched) Unwrap() error { return u.error }
 
-// MayBeElsewhere reports whether another copy may have the object after a search has failed with err.
-func MayBeElsewhere(err error) bool {
-	return errors.Is(err, timeline.ErrNotFound) || errors.As(err, new(unsearched)) ||
-		errors.Is(err, restore.ErrMomentMissing)
-}
+// isUnsearched reports whether a search has failed before it could read a chain.
+func isUnsearched(err error) bool { return errors.As(err, new(unsearched)) || isMissing(err) }
 
 // WithOwn calls run with the repository of the command, or with none if that cannot be opened.
 func WithOwn(ctx context.Context, c *app.Common, log *slog.Logger,

@@ -1,0 +1,141 @@
+package copysearch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/browse/timeline"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/restore"
+)
+
+// Others are the copies of the site for a search through earlier chains. They implement catalog.OtherCopies, and are
+// not contacted before the search needs them.
+type Others struct {
+	common *app.Common
+	log    *slog.Logger
+
+	opened  []backend.Place
+	unions  []*catalog.Union
+	notes   []string
+	failure error // the first that Failed has got
+}
+
+// NewOthers returns the copies of a command. The caller calls Finish.
+func NewOthers(c *app.Common, log *slog.Logger) *Others { return &Others{common: c, log: log} }
+
+// Open implements catalog.OtherCopies.
+func (o *Others) Open(ctx context.Context, besides backend.Source) []backend.Source {
+	o.notes, o.failure = nil, nil
+	copies := o.common.DB.OtherCopies(app.ShortPatience)
+	if copies == nil {
+		return nil
+	}
+
+	var same sameDatabase
+	var all []backend.Source
+	if besides != nil && same.check(ctx, besides) == nil { // else the search reports it
+		all = append(all, besides)
+	}
+	first := len(all)
+	for _, where := range append([]site.Address{o.common.DB.Repository}, copies...) {
+		place, err := o.common.OpenBriefly(ctx, where, nil, o.log)
+		if err == nil {
+			o.opened = append(o.opened, place)
+			if besides != nil && place.String() == besides.String() {
+				continue
+			}
+			err = same.check(ctx, place)
+		}
+		if err == nil {
+			all = append(all, place)
+		} else if !isMissing(err) {
+			o.note(where.Name, err)
+		}
+	}
+	return o.mended(all)[first:]
+}
+
+// mended gives each copy the files of the others in place of damaged ones, under the rule of search.mending.
+func (o *Others) mended(all []backend.Source) (mended []backend.Source) {
+	if o.common.IsRepositoryTyped {
+		return all
+	}
+	for i, source := range all {
+		union := catalog.NewUnion(source.(backend.Place), slices.Concat(all[:i], all[i+1:]), o.log)
+		o.unions = append(o.unions, union)
+		mended = append(mended, union)
+	}
+	return mended
+}
+
+func (o *Others) note(name string, err error) {
+	o.notes = append(o.notes, fmt.Sprintf("%s was not searched (%v)", name, err))
+}
+
+// Failed implements catalog.OtherCopies.
+func (o *Others) Failed(source backend.Source, err error) {
+	o.note("a part of "+source.String(), err)
+	if o.failure == nil {
+		o.failure = err
+	}
+}
+
+// Unsearched implements catalog.OtherCopies.
+func (o *Others) Unsearched() []string { return o.notes }
+
+// Finish closes the copies, and records their damage. If the search has not found its object, Finish adds the copies
+// that were left out to that error.
+func (o *Others) Finish(ctx context.Context, err error) error {
+	for _, union := range o.unions {
+		for _, damage := range union.Damage() {
+			app.RecordDamage(ctx, o.common, o.log, damage)
+		}
+	}
+	for _, place := range o.opened {
+		place.Close()
+	}
+
+	if !errors.Is(err, timeline.ErrNotFound) {
+		return err
+	}
+	if o.failure != nil { // the object may be in that chain, so its failure has the exit code and the next step
+		err = fault.New(o.failure, "%v", err).Remedy("%s", fault.Advice(o.failure))
+	}
+	for _, note := range o.notes {
+		err = fault.New(nil, "%s", note).Because(err)
+	}
+	return err
+}
+
+// sameDatabase admits only copies of one database: nearly every site has a /Plone/news.
+type sameDatabase struct {
+	first *restore.Location // of the first copy that has backups
+}
+
+// check returns an error for a copy that cannot be searched, or is of another database than the earlier ones.
+func (d *sameDatabase) check(ctx context.Context, source backend.Source) error {
+	if err := backend.RequireUnsealed(source); err != nil {
+		return err
+	}
+
+	l, err := restore.Locate(ctx, source, restore.Moment{})
+	isKnown := err == nil || l.Lineage != ""
+	if d.first != nil && isKnown && !d.first.Admits(l) {
+		return errors.New("it is not known to have the same database")
+	}
+	if d.first == nil && isKnown {
+		d.first = &l
+	}
+	if catalog.MayHelp(err) {
+		return nil
+	}
+	return err
+}

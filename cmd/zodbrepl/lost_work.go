@@ -1,0 +1,142 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/rejoin"
+)
+
+// namingLimit is how long the search for the changed items may delay a rejoin. Tests change it.
+var namingLimit = 15 * time.Second
+
+// shownItems is how many items rejoin prints. Its listing and its JSON have all.
+const shownItems = 20
+
+// lostWork is the report of the items that only a former master has. The zero value prints nothing.
+type lostWork struct {
+	*browse.Work
+	// source are the options with which a command reads the saved file; nil: it is not saved yet.
+	source []any
+}
+
+// findLostWork reads a Data.fs before rejoin changes it. No content of the database makes it fail.
+func findLostWork(ctx context.Context, p *ui.StepProgress, res rejoin.Result) (work *browse.Work) {
+	ctx, cancel := context.WithTimeoutCause(ctx, namingLimit, fmt.Errorf("the search was ended after %s", namingLimit))
+	defer cancel()
+	defer p.End()
+	defer func() {
+		if failure := recover(); failure != nil {
+			work = &browse.Work{IsPartial: true, Problems: []string{fmt.Sprint("internal error: ", failure)}}
+		}
+	}()
+
+	r := p.Request()
+	r.Data, r.Since = res.Data, res.Common.LastTID
+	return new(browse.WorkSince(ctx, r))
+}
+
+// optionsForBackups returns the options with which a suggested command finds the backups: those of the configuration,
+// and a repository unless that is "". The saved end of a Data.fs needs them after a pack.
+func optionsForBackups(c *app.Common, repository string) (options []any) {
+	command := fault.Run("ls")
+	if repository != "" {
+		command = command.With("-r", site.Absolute(repository))
+	} else if c.Storage == "" {
+		return nil
+	}
+	for _, arg := range c.Advisor().Complete(command).Args() {
+		options = append(options, arg)
+	}
+	return options
+}
+
+// addCommands gives each item the commands that get it out of the saved file.
+func (l lostWork) addCommands() {
+	for i, it := range l.Items {
+		for _, c := range commandsFor(it) {
+			l.Items[i].Commands = append(l.Items[i].Commands, c.With(l.source...).String())
+		}
+	}
+}
+
+func commandsFor(it browse.ChangedItem) (all []fault.Command) {
+	which := []any{"--oid", fmt.Sprintf("%#x", uint64(it.OID))}
+	if it.HadPath {
+		which = []any{"--path", graph.Typable(it.Path)}
+	}
+	if it.Kind == browse.Deleted {
+		which = append(which, "--at", "before:"+it.LastChange.TID.String())
+	}
+
+	for _, f := range it.Files {
+		dump := fault.Run("dump", which...)
+		if len(it.Files) > 1 || it.HasMembers {
+			dump = dump.With("--field", f.Field)
+		}
+		all = append(all, dump.With("-o", f.Name))
+	}
+	// The import of a folder or a tool that the new master has too would replace the work that was done there since.
+	if it.Kind != browse.Created && (it.HasMembers || it.IsTool) || it.Path == "/" {
+		return append(all, fault.Run("show", which...))
+	}
+	output := browse.SafeFileName(it.Name, fmt.Sprintf("-%x.zexp", uint64(it.OID)))
+	return append(all, fault.Run("export", which...).With("--cut-parents", "-o", output))
+}
+
+// print prints at most limit items, and how to get those that are missing.
+func (l lostWork) print(w io.Writer, limit int) {
+	if l.Work == nil {
+		return
+	}
+	if l.Items != nil || !l.IsPartial {
+		printChangedItems(w, l.Items, limit)
+	}
+	if l.IsPartial {
+		plain.Fprintf(w, "not all changed items could be named: %s\n", l.Problems[len(l.Problems)-1])
+	}
+	if l.source != nil && (l.IsPartial || len(l.Items) > limit) {
+		plain.Fprintf(w, "to list all items: %s\n", fault.Run("ls", l.source...))
+	}
+}
+
+func printChangedItems(w io.Writer, items []browse.ChangedItem, limit int) {
+	plain.Fprintf(w, "the lost transactions changed %s (not counting comments, portlets and most settings)\n",
+		fault.Count(len(items), "item"))
+	for _, it := range items[:min(len(items), limit)] {
+		plain.Fprintf(w, "%s (%s)\n  %s\n", graph.Typable(it.Path), typeAndTitle(it.Item), itemChangeText(it))
+		for _, command := range it.Commands {
+			plain.Fprintf(w, "  %s\n", command)
+		}
+	}
+	if more := len(items) - limit; more > 0 {
+		plain.Fprintf(w, "and %s\n", fault.Count(more, "more item"))
+	}
+}
+
+func itemChangeText(it browse.ChangedItem) string {
+	text := it.Kind
+	if it.FormerPath != "" {
+		text += " from " + graph.Typable(it.FormerPath)
+	}
+	if it.Users != nil {
+		text += " by " + strings.Join(it.Users, ", ")
+	}
+	if it.LastChange != nil {
+		text += ", " + ui.LocalTime(it.LastChange.Time)
+	}
+	if it.Changed != nil {
+		text += ": " + strings.Join(it.Changed, ", ")
+	}
+	return text
+}
