@@ -15,7 +15,7 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// blobSender copies blobs to a target. After sendEarly, a goroutine owns sent and earlyErr until awaitEarly returns.
+// blobSender copies blobs to a target. After sendEarly, a goroutine owns its other fields until awaitEarly returns.
 type blobSender struct {
 	route    route
 	progress *progressMeter
@@ -23,6 +23,8 @@ type blobSender struct {
 	sent     int64               // bytes
 	early    func() history.Name // see awaitEarly; nil before sendEarly
 	earlyErr error               // why the target has not stored the early blobs
+	// known are the increments whose blobs this run has sent or found, from its last full backup on.
+	known []repository.Increment
 }
 
 // sendEarly begins to send the blobs of the newest full, with which a new target begins. They take longest and need
@@ -95,14 +97,26 @@ func (bs *blobSender) sendBlobs(ctx context.Context, batch []history.Record) err
 	if fault.IsUnusable(err) {
 		err = fault.New(errUnsendable, "").Because(err)
 	}
+	switch {
+	case err != nil:
+	case lists[0].Kind == history.Full:
+		bs.known = lists
+	case bs.known != nil:
+		bs.known = append(bs.known, lists...)
+	}
 	return err
 }
 
 // blobsThere returns what the target has of the blobs that a full lists. Those may be all of a site: so its store is
-// listed, and not asked for each of them. What it has lost, or has with another size, it gets again.
+// listed, and not asked for each of them. What it has lost, or has with another size, it gets again. A run
+// lists the store once: a later full backup has few blobs that the chain before it does not have.
 func (bs *blobSender) blobsThere(ctx context.Context, r history.Record) (iter.Seq2[blob.Blob, error], error) {
 	if r.Kind != history.Full || r.Data.Blobs == nil {
 		return blob.Each(nil), nil
+	}
+	isUnreadable := func(inc repository.Increment) bool { return repository.CheckBlobs(ctx, bs.route.repo, inc) != nil }
+	if bs.known != nil && !slices.ContainsFunc(bs.known, isUnreadable) { // a prune may have removed the lists
+		return blob.InStore(repository.AllBlobs(ctx, bs.route.repo, bs.known)), nil
 	}
 	if _, err := bs.route.target.List(ctx, path.Dir(blob.Store.Temp())); errors.Is(err, fs.ErrNotExist) {
 		return blob.Each(nil), nil // one question, and not one for each directory of a new store

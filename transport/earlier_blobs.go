@@ -2,9 +2,7 @@ package transport
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
-	"io"
 	"io/fs"
 	"iter"
 	"path"
@@ -16,7 +14,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/streams"
+	"zodbrepl/internal/health/heal"
 )
 
 // sendEarlierBlobs sends the blobs that the repository got only after their chain had ended, as far as the target has
@@ -112,22 +110,10 @@ func (bs *blobSender) sendUnstored(ctx context.Context, incs []repository.Increm
 
 // measured yields those blobs that the repository has, with the size and the hash of their files.
 func (bs *blobSender) measured(ctx context.Context, blobs iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
-	measure := func(id blob.ID) (b blob.Blob, err error) {
-		f, err := blob.In(bs.route.repo).OpenBlob(ctx, id)
-		if err != nil {
-			return b, err
-		}
-		defer f.Close()
-		sum := sha256.New()
-		b.ID = id
-		b.Size, err = io.Copy(sum, &streams.Meter{Ctx: ctx, R: f})
-		sum.Sum(b.SHA256[:0])
-		return b, err
-	}
 	return func(yield func(blob.Blob, error) bool) {
 		for b, err := range blobs {
 			if err == nil {
-				if b, err = measure(b.ID); errors.Is(err, fs.ErrNotExist) {
+				if b, err = heal.MeasureBlob(ctx, bs.route.repo, b.ID); errors.Is(err, fs.ErrNotExist) {
 					continue
 				}
 			}

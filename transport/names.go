@@ -75,7 +75,7 @@ func (n *nameCopier) warnOfOlderNames(ctx context.Context, names []repository.Na
 		if err == nil && err2 == nil && here.Absence == "" && there.Absence != "" {
 			n.route.logger.Warn("a new target gets only the newest chain, which does not have the moment of a name",
 				"target", n.route.where, "moment_name", m.Name,
-				"next", "to copy that moment, ship to an empty target with --all")
+				"next", fault.Stepf("to copy that moment: %s", fault.Run("ship", "--all", "--target", n.route.where)))
 		}
 	}
 }

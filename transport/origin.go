@@ -26,6 +26,9 @@ func (s *shipment) origin(ctx context.Context, line history.Line, head history.R
 	if head == line.At || err != nil || !s.All && !(o.Next == "" && isMigrated(ctx, s.log, head)) {
 		return o, err
 	}
+	if s.All && (head.Number == 0 || o.Next == "") && !s.sendsOlder() {
+		return o, err
+	}
 	listing, err := s.own.Listing(ctx)
 	if err != nil {
 		return o, err

@@ -20,8 +20,8 @@ import (
 	"zodbrepl/internal/sys/nodename"
 )
 
-// wantsPatches reports whether a target gets packs as patches: by the option in its URL, or else by the setting.
-func wantsPatches(where string, setting bool) bool {
+// WantsPatches reports whether a target gets packs as patches: by the option in its URL, or else by the setting.
+func WantsPatches(where string, setting bool) bool {
 	if q, _ := parseQuery(where); q.patches != nil {
 		return *q.patches
 	}
@@ -45,7 +45,7 @@ func (o ContinueOptions) MayPatch(ctx context.Context) (isWanted bool, obstacle 
 	targets := patchstate.Remembered(ctx, o.Repository)
 	for _, where := range o.Targets {
 		maps.DeleteFunc(targets, func(other string, _ bool) bool { return TargetName(other) == TargetName(where) })
-		targets[where] = wantsPatches(where, o.Patches)
+		targets[where] = WantsPatches(where, o.Patches)
 	}
 	if !o.Patches && !slices.Contains(slices.Collect(maps.Values(targets)), true) {
 		return false, ""

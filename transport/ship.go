@@ -59,9 +59,10 @@ type ShipOptions struct {
 	// BeforePlain is called, with one of Targets and with Log, before a target without a key gets its first data from
 	// this host and repository. Calls for different targets may overlap. nil: none.
 	BeforePlain func(target string, log *slog.Logger)
-	// BeforeAll is called, with one of Targets, before All sends anything to a target without a log. Its error ends
-	// the shipment to that target. Calls for different targets may overlap. nil: none.
-	BeforeAll func(ctx context.Context, target string, place backend.Place) error
+	// SkipsOlder is asked, with one of Targets, before All sends it a chain other than the newest. If it returns true,
+	// the target gets only the chains that it would get without All. Calls for different targets may overlap.
+	// nil: none is skipped.
+	SkipsOlder func(ctx context.Context, target string, place backend.Place) bool
 
 	onlyNewest bool // a target that lags gets no chain before the newest
 }
@@ -77,6 +78,8 @@ type TargetResult struct {
 	Standbys []repository.StandbyStatus `json:"standbys"`
 	Lags     []Lag                      `json:"lags,omitempty"` // of the standbys
 	Error    string                     `json:"error,omitempty"`
+	// Unsent are the older chains that the command ship --all could not send whole, by their stamps. Ship sets none.
+	Unsent []string `json:"unsent_chains,omitempty"`
 }
 
 // Ship brings the log of every target up to date with that of the repository, and sends the data of each increment

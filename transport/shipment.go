@@ -42,6 +42,7 @@ type shipment struct {
 	isNew       bool            // the target was an empty directory when the run began
 	hadBackups  bool            // by the hint
 	isBegunAnew bool            // by this run, which has used up Anew
+	sendsOlder  func() bool     // see ShipOptions.SkipsOlder
 
 	// created waits for the entries under way. Until then their goroutine owns log, hint, dat and shipped.
 	created func() creation
@@ -97,6 +98,9 @@ func (s *shipment) ship(ctx context.Context) error {
 		return err
 	}
 	s.makeParts(id, target)
+	s.sendsOlder = sync.OnceValue(func() bool {
+		return s.All && (s.SkipsOlder == nil || !s.SkipsOlder(ctx, s.where, s.target))
+	})
 
 	// Copy the entries that the target is missing, each after its data.
 	err = s.readNews(ctx)
@@ -231,7 +235,7 @@ func (s *shipment) makeParts(id string, opened backend.Place) {
 	s.progress = &progressMeter{route: r, observer: s.Progress}
 	s.files = uploader{route: r, progress: s.progress}
 	s.blobs = blobSender{route: r, progress: s.progress}
-	s.patches = patchChooser{route: r, isWanted: wantsPatches(s.where, s.Patches)}
+	s.patches = patchChooser{route: r, isWanted: WantsPatches(s.where, s.Patches)}
 	s.dat = datWriter{route: r, own: s.own}
 	s.names = nameCopier{route: r, all: s.All}
 	s.reports = damageReporter{route: r, own: s.own, id: id, findings: s.Findings}

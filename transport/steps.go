@@ -174,15 +174,11 @@ func (s *shipment) prepare(ctx context.Context) error {
 	if err := legacy.Migrate(ctx, s.target, s.Log); err != nil {
 		return err
 	}
-	if isNew && s.All && s.BeforeAll != nil {
-		if err := s.BeforeAll(ctx, s.where, s.target); err != nil {
-			return err
-		}
-	}
+	sendsOlder := isNew && s.sendsOlder()
 	if isNew {
 		s.blobs.sendEarly(ctx, s.own, s.from.Chain)
 	}
-	if isNew && s.All {
+	if sendsOlder {
 		return s.sendRepozo(ctx)
 	}
 	return nil

@@ -3,11 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -38,6 +40,11 @@ shows an incomplete increment. A partly sent file is resumed. All targets are
 served at the same time: a slow or dead target does not delay the others. The
 output shows the status of each standby that follows a target. If a target
 is known to be damaged, ship sends what is new, and exits with code 4.
+
+A new target gets the newest chain. --all also sends the older chains that
+a target is missing, unless it has pruned them or its policy lets them
+expire. With a configuration it takes them from any copy; to read an
+encrypted one, give recovery.key with --key.
 
 A target that is missing increments which this repository does not have
 continues with a full backup. If there is none that it can take, ship exits
@@ -86,7 +93,7 @@ func (o *shipOptions) Flags() []cli.Flag {
 		o.DirFlag(),
 		app.ListFlag(&o.targets, "target",
 			"send to `TARGET`: a directory (a path or file:///path) or "+transport.RemoteForms()),
-		app.BoolFlag(&o.all, "all", "send the whole history to a new target; by default it gets the newest chain"),
+		app.BoolFlag(&o.all, "all", "also send the older chains that a target is missing and retains"),
 		app.BoolFlag(&o.anew, "anew",
 			"if a target holds another history, start it again: its contents are moved to quarantine; "+
 				"fill an emptied target without a warning from check"),
@@ -123,10 +130,17 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 	if o.begin {
 		return beginTargets(ctx, o.DB.Targets, to, out)
 	}
+	if o.all {
+		for i, target := range o.DB.Targets {
+			o.DB.Targets[i] = o.DB.AsConfigured(target)
+		}
+		o.targets = site.Texts(o.DB.Targets)
+	}
 	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
 		Findings: true, Patches: o.patches, BeforePlain: o.WarnOfPlainText(o.DB.Targets...),
 		Configured: slices.ContainsFunc(o.DB.Targets, site.Settings{Targets: o.DB.Configured.Targets}.Has)}
-	shipment.BeforeAll = admitHistory(o.DB, repo)
+	older := olderChains{o, out, repo, to}
+	shipment.SkipsOlder = older.areSkipped
 	results, err := ship(ctx, out, shipment)
 	if results == nil {
 		return nil, err
@@ -141,6 +155,9 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 			return nil, err
 		}
 		a.Shipped(results, err)
+	}
+	if o.all {
+		err = errors.Join(err, older.send(ctx, results))
 	}
 	err = cmp.Or(err, out.Quietly(results, func(w io.Writer) { printShip(w, results) }))
 	if o.pruneTargets {
@@ -212,6 +229,9 @@ func printShip(w io.Writer, results []transport.TargetResult) {
 		default:
 			plain.Fprintf(w, "%s: %s, %s sent\n", r.Target, fault.Count(len(r.Increments), "increment"),
 				units.Bytes(r.Sent))
+		}
+		if len(r.Unsent) > 0 {
+			plain.Fprintf(w, "  older chains not sent: %s\n", strings.Join(r.Unsent, ", "))
 		}
 		for _, a := range r.Standbys {
 			plain.Fprintf(w, "  %s on %s: %s, has applied %s (%s)%s\n", a.Role, a.Host, a.Condition, a.LastTID,

@@ -314,8 +314,9 @@ func TestShipAllSendsNothingThatWouldTakeTheReserve(t *testing.T) {
 	s := newTightSite(t, 3, false)
 	other := t.TempDir()
 	size := s.disk(testMinFree+3*s.size("site/Data.fs"), other)
-	require.Regexp(t, `(?s)older chains do not fit.*only the newest chain`, s.run(1, "ship --all --target "+other))
-	require.Empty(t, s.fulls(other))
+	require.Regexp(t, `(?s)cannot send . older chain.*does not fit`, s.run(1, "ship --all --target "+other))
+	require.Less(t, len(s.fulls(other)), 3)
+	s.run(0, "verify -r "+other)
 
 	size.Add(2 * chainBytes)
 	s.run(0, "ship --all --target "+other)

@@ -49,9 +49,12 @@ var allowed = []struct{ from, to string }{
 	{"internal/notify", "internal/fault internal/notify/hook internal/sys/clock internal/sys/nodename " +
 		"internal/text/plain"},
 	{"internal/notify/hook", "internal/fault internal/sys/clock internal/text/plain internal/text/strictjson"},
+	{"internal/repo/backfill", "internal/... incremental/backend incremental/blob incremental/hints " +
+		"incremental/history incremental/repository"},
 	{"internal/repo/catalog", "filestorage incremental/backend incremental/blob incremental/history " +
 		"incremental/journal incremental/repository internal/fault internal/health/extent internal/repo/dirlimit " +
-		"internal/streams internal/sys/clock internal/sys/durable internal/zodb/patch internal/zodb/salvage"},
+		"internal/streams internal/sys/clock internal/sys/durable internal/sys/nodename internal/zodb/patch " +
+		"internal/zodb/salvage"},
 	{"internal/repo/continuity", "filestorage filestorage/objects incremental/backend incremental/hints " +
 		"incremental/history incremental/repository internal/fault internal/repo/catalog internal/repo/hintfacts " +
 		"internal/streams internal/zodb/revisions internal/zodb/salvage"},

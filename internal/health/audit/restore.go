@@ -149,7 +149,7 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 		}
 	}
 	r.restoreChains(ctx, s)
-	entries := s.entriesInDoubt(recorded)
+	entries := s.entriesInDoubt(ctx, r.Place, recorded)
 	ends := r.of.Ends(ctx).With(s.noted).Certain()
 	for name := range entries {
 		if s.size(name.Next().Path()) != absent { // its hash there counts
@@ -204,11 +204,12 @@ func (r *run) mendLog(ctx context.Context, s *survey) {
 
 // entriesInDoubt returns the entries around those that may be damaged or missing; none if nothing shows any. A lost
 // entry at either end of a chain leaves no problem in the catalog, but files that no entry names.
-func (s *survey) entriesInDoubt(recorded history.Ref) map[history.Name]bool {
+func (s *survey) entriesInDoubt(ctx context.Context, src backend.Source, recorded history.Ref) map[history.Name]bool {
 	isInDoubt := len(s.problems) > 0 || s.Past.Head.Compare(recorded.Name) < 0 ||
 		slices.ContainsFunc(s.Repo.Names(), func(name string) bool {
 			_, isData := repository.ParseFileName(name)
-			return (isData || path.Ext(name) == ".blobs") && !s.Past.Mentions(name)
+			return (isData || path.Ext(name) == ".blobs") && !s.Past.Mentions(name) &&
+				!catalog.IsArriving(ctx, src, s.Past, name)
 		})
 	entries, before := map[history.Name]bool{}, history.Name{}
 	for _, e := range s.dirs[history.Dir] {

@@ -72,7 +72,8 @@ func (r *Run) ReplaceClosing(ctx context.Context, e history.Record) error {
 }
 
 // RemoveClosing removes the entry that has closed an epoch, because increments of that epoch are about to follow it.
-// It does nothing if the name holds another entry, or none. A crash leaves:
+// 1.0 would take it for a damaged increment. It does nothing if the name holds another entry, or none, and leaves the
+// entry if the account may not delete. A crash leaves:
 //
 //	"closing hole marked"   the mark of a hole that is not there yet
 func (r *Run) RemoveClosing(ctx context.Context, name history.Name) error {
@@ -88,8 +89,20 @@ func (r *Run) RemoveClosing(ctx context.Context, name history.Name) error {
 			return err
 		}
 		crashpoint.At(ctx, "closing hole marked")
-		return r.Place.Remove(ctx, name.Path())
+		if err := r.Place.Remove(ctx, name.Path()); !errors.Is(err, fs.ErrPermission) {
+			return err
+		}
+		return nil
 	})
+}
+
+// isClosedBefore reports whether this log had closed the epoch right before an entry that needs no predecessor.
+func (r *Run) isClosedBefore(ctx context.Context, e history.Record) bool {
+	if e.Kind != history.Full {
+		return false
+	}
+	before, ok := r.readConfirmed(ctx, r.view, e.Previous.Name)
+	return ok && before.Kind == history.Closed
 }
 
 // headBefore returns the entry before a closing one, or the zero Ref if no copy knows it.

@@ -103,7 +103,7 @@ func (r *Run) keep(ctx context.Context, name string) error {
 			return nil
 		}
 	}
-	f, err := r.spool(ctx, storage, name, limit)
+	f, err := spool(ctx, storage, name, r.Spool, limit)
 	if IsLost(err) {
 		return nil
 	} else if err != nil {
@@ -120,17 +120,17 @@ func (r *Run) keep(ctx context.Context, name string) error {
 	return storage.Replace(ctx, kept)
 }
 
-// open returns a file for random access.
-func (r *Run) open(ctx context.Context, src backend.Source, name string) (*os.File, error) {
-	if isLocal(src) {
+// Fetch returns a file for random access. Unless the copy IsLocal, the file is downloaded into dir, without a name.
+func Fetch(ctx context.Context, src backend.Source, name, dir string) (*os.File, error) {
+	if IsLocal(src) {
 		return backend.Dir(src.String()).OpenAt(ctx, name)
 	}
-	return r.spool(ctx, src, name, math.MaxInt64)
+	return spool(ctx, src, name, dir, math.MaxInt64)
 }
 
 // spool copies a file, up to a limit, to one without a name. It does not begin if that would fill the disk.
-func (r *Run) spool(ctx context.Context, src backend.Source, name string, limit int64) (*os.File, error) {
-	dir := cmp.Or(r.Spool, os.TempDir())
+func spool(ctx context.Context, src backend.Source, name, dir string, limit int64) (*os.File, error) {
+	dir = cmp.Or(dir, os.TempDir())
 	if place, ok := src.(backend.Place); ok {
 		if facts, err := place.Facts(ctx, name); err == nil { // else Open reports the cause
 			if err := durable.RequireSpace(dir, min(facts.Size, limit), "a copy of "+name); err != nil {

@@ -30,7 +30,7 @@ func (f File) CostFrom(ctx context.Context, src backend.Source) (Cost, error) {
 	}
 
 	cost := Cost{Stored: max(f.Size, there)}
-	if !isLocal(src) {
+	if !IsLocal(src) {
 		cost.Spooled = there
 	}
 	if there == f.PatchSize { // the whole file is made from the patch
@@ -39,5 +39,5 @@ func (f File) CostFrom(ctx context.Context, src backend.Source) (Cost, error) {
 	return cost, nil
 }
 
-// isLocal reports whether the files of a copy can be opened where they are.
-func isLocal(src backend.Source) bool { return filepath.IsAbs(src.String()) }
+// IsLocal reports whether the files of a copy can be opened where they are.
+func IsLocal(src backend.Source) bool { return filepath.IsAbs(src.String()) }

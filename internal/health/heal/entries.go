@@ -200,7 +200,7 @@ func (r *Run) listedEntries(ctx context.Context, listing history.Listing) (err e
 		switch {
 		case listing.Removed(name), r.Examines != nil && !r.Examines(name):
 			next = history.Record{}
-		case isVouched:
+		case isVouched && !r.isClosedBefore(ctx, next):
 			next, err = r.vouchedEntry(ctx, *next.Previous)
 		default:
 			next, err = r.lastEntry(ctx, listing, name)

@@ -77,6 +77,20 @@ func BlobOf(b blob.Blob) File {
 	return File{Name: blob.Store.Path(b.OID, b.TID), Size: b.Size, SHA256: b.SHA256}
 }
 
+// MeasureBlob returns a blob with the size and the hash of its file, for one that its list has without them.
+func MeasureBlob(ctx context.Context, src backend.Source, id blob.ID) (b blob.Blob, err error) {
+	f, err := blob.In(src).OpenBlob(ctx, id)
+	if err != nil {
+		return b, err
+	}
+	defer f.Close()
+	sum := sha256.New()
+	b.ID = id
+	b.Size, err = io.Copy(sum, &streams.Meter{Ctx: ctx, R: f})
+	sum.Sum(b.SHA256[:0])
+	return b, err
+}
+
 // Check reads the file in a copy, and returns nil if it is the one that the log describes. If the key does not decrypt
 // it, that shows only that it has the size and was stored for that hash, and of a full backup that no byte has
 // changed.
@@ -92,6 +106,11 @@ func (f File) Check(ctx context.Context, src backend.Source) error {
 		return extent.MarkFile(err, f.Name)
 	}
 	return err
+}
+
+// CheckContent is Check for a file of src that is open.
+func (f File) CheckContent(ctx context.Context, src backend.Source, content *streams.StableFile) error {
+	return f.Check(ctx, fetched{src, content})
 }
 
 func (f File) read(ctx context.Context, src backend.Source) error {

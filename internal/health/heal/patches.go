@@ -71,7 +71,7 @@ var rebuilding sync.Mutex
 // replacement opens the file of From. In place of a patch it returns the whole file. Only if that cannot be made, and
 // with orPatch, does a repository that has patches and this one's base get the patch.
 func (r *Run) replacement(ctx context.Context, name string, orPatch bool) (*os.File, error) {
-	f, err := r.open(ctx, r.From, name)
+	f, err := Fetch(ctx, r.From, name, r.Spool)
 	if inc, _ := repository.ParseFileName(name); err != nil || inc.Kind != history.Full {
 		return f, err
 	}

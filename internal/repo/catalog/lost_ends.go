@@ -57,13 +57,14 @@ func Shortened(ctx context.Context, repo *repository.Repository,
 				_, isData := repository.ParseFileName(name)
 				return isData || name == string(stamp)+".blobs"
 			})
-			if orphan < 0 {
+			if orphan < 0 || IsArriving(ctx, src, past, repo.Names()[orphan]) {
 				continue
 			}
 			isMeant, err := isMarkedFirst(ctx, src, before, hole.Last.Next())
 			if err == nil && !isMeant {
 				err = fault.New(fault.Gap, "missing, although %s is there", repo.Names()[orphan]).
-					Remedy("%s\notherwise let its chain expire: %s; for that, add the --keep options of that copy",
+					Remedy("%s\notherwise let its chain expire: %s; for that, add the --keep options of that copy\n"+
+						"if a shipment of the older chains was interrupted, repeat that instead",
 						fault.FromCopy(src.String()), fault.Run("prune", "-r", src, "--orphans"))
 			}
 			if err != nil && !yield(incs[i-1], repository.Problem{File: hole.First.Path(), Err: err}) {

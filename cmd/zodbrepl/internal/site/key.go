@@ -63,6 +63,22 @@ func (d Database) rekeyed(a Address) Address {
 	return a
 }
 
+// AsConfigured undoes a recovery.key of the command line for a configured target of an encrypting site. That key is
+// then meant for reading, and the target is written as the backups write it.
+func (d Database) AsConfigured(a Address) Address {
+	s, bare := d.Configured, a.WithoutKey()
+	key := cmp.Or(d.of.EnvironmentKey, s.Key)
+	isTyped := d.of.IsKeyTyped && IsKey(d.Key) && a.Key == bare.WithKey(d.Key).Key
+	if !isTyped || a.IsSealed() || !s.names(a) || !IsKey(key) && !s.hasKeyInURL() {
+		return a
+	}
+	configured := s.keyed(bare.Among(s.Targets...), key)
+	if d.of.AreTargetsTyped { // it keeps its other options
+		return bare.WithKey(configured.Key)
+	}
+	return configured
+}
+
 // AsSource returns a repository that the command reads, with its key.
 func (d Database) AsSource(a Address) Address {
 	if a.Name == "" || IsKey(d.Key) && d.isOwn(a) {
