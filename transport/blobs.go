@@ -114,7 +114,9 @@ func (bs *blobSender) blobsThere(ctx context.Context, r history.Record) (iter.Se
 	if r.Kind != history.Full || r.Data.Blobs == nil {
 		return blob.Each(nil), nil
 	}
-	isUnreadable := func(inc repository.Increment) bool { return repository.CheckBlobs(ctx, bs.route.repo, inc) != nil }
+	isUnreadable := func(inc repository.Increment) bool {
+		return repository.CheckBlobs(ctx, bs.route.repo, inc) != nil
+	}
 	if bs.known != nil && !slices.ContainsFunc(bs.known, isUnreadable) { // a prune may have removed the lists
 		return blob.InStore(repository.AllBlobs(ctx, bs.route.repo, bs.known)), nil
 	}

@@ -59,7 +59,8 @@ func (o olderChains) areSkipped(ctx context.Context, where string, place backend
 	if all, err := backfill.RetainsAll(ctx, o.repo, o.policyOf(target)); err == nil && !all {
 		return true
 	}
-	return o.space().Check(ctx, reserve.CanWait, reserve.Write{To: reserve.Copy(place, target.Dir), Bytes: size}) != nil
+	write := reserve.Write{To: reserve.Copy(place, target.Dir), Bytes: size}
+	return o.space().Check(ctx, reserve.CanWait, write) != nil
 }
 
 // send fills each target whose shipment has succeeded, and adds to its result.

@@ -1,5 +1,5 @@
 // Package reserve decides how much of a disk is left to the site by the writes that can wait: healing, the older
-// chains of a first shipment, and scheduled drills. Backups, replays, recoveries and repairs do not ask.
+// chains of ship --all, and scheduled drills. Backups, replays, recoveries and repairs do not ask.
 //
 // [Of] is the rule. A [Site] gathers its facts, and a [Guard] admits writes:
 //

@@ -150,7 +150,8 @@ func lostEntry(name history.Name) error {
 }
 
 // intactEntry returns an entry that was read, or else that of another donor. want is zero if its hash is not known.
-func intactEntry(ctx context.Context, donors []*donor, read history.Reading, want history.Ref) (history.Record, error) {
+func intactEntry(ctx context.Context, donors []*donor, read history.Reading,
+	want history.Ref) (history.Record, error) {
 	e, err := read.Record, read.Err
 	failure := firstOf(ctx, donors, func(d *donor) error {
 		if d != donors[0] {
