@@ -25,7 +25,7 @@ type tidied struct {
 	codec  codec.Codec // for new increments
 	broken string      // why the newest chain cannot be continued
 	header error       // the damaged header of an increment that was given its entry, which Data.fs has too
-	// hasReturned: the repository has been away, and has missed the newest increments. That explains broken.
+	// hasReturned: the repository is new or was away, and has missed the newest increments. That explains broken.
 	hasReturned bool
 }
 
@@ -308,7 +308,13 @@ func (t *tidying) recordLostFile(ctx context.Context) {
 
 // explainReturn finds out whether the newest chain ends early because the log has continued that of a target.
 func (t *tidying) explainReturn(ctx context.Context) {
-	if t.broken == "" || t.last == nil || len(t.listing.NewestFiles()) == 0 {
+	if t.broken == "" || t.last == nil {
+		return
+	}
+	if len(t.listing.NewestFiles()) == 0 {
+		if t.isChainElsewhere(ctx) {
+			t.broken, t.hasReturned = "the newest chain is only on a target", true
+		}
 		return
 	}
 	if log, err := t.dir.History.Listing(ctx); err == nil && log.Removed(t.last.Entry.Name) {

@@ -211,9 +211,9 @@ func (r *run) mustBeThePromoted(ctx context.Context, at *tip, src source, s hist
 	if err != nil {
 		return r.dir.Unreadable(src.File, err)
 	}
-	if at.last != nil && at.last.Entry.Epoch == promoted.Epoch &&
-		at.last.Entry.Data.LastTID != promoted.Promotion.Boundary.LastTID {
-		if holds, err := at.last.Boundary().Holds(src.File); holds || err != nil {
+	if at.last != nil {
+		has, err := continuity.HasCommitAfter(ctx, src.File, promoted.Entry, at.last.Entry.Entry)
+		if has || err != nil {
 			return err
 		}
 	}
@@ -224,7 +224,7 @@ func (r *run) mustBeThePromoted(ctx context.Context, at *tip, src source, s hist
 		Because(Refusal(v)).
 		Remedy("if this is a former master, stop its ZEO server, then save the transactions that only it has: %s\n"+
 			"if this is the promoted Data.fs, move its state file along with it, and run this command again\n"+
-			"if the promoted host is lost, and this Data.fs was recovered to replace it: %s",
+			"if there is no such file, and the promoted master has moved here or is lost: %s",
 			fault.Run("rejoin", "--data", r.Data, "--from", r.Repository),
 			fault.Run("backup", "--adopt", "--replaced"))
 }

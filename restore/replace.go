@@ -52,7 +52,7 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 	}
 	defer closer.Close()
 
-	if isSigned(old) && r.follows(ctx, old, result, index) {
+	if continuity.IsSigned(old) && r.follows(ctx, old, result, index) {
 		return replacement{isSuperseded: true}, nil
 	}
 	if r.Discard {
@@ -70,7 +70,7 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 	}
 
 	// This happens once only if the result is signed. Otherwise each pack would leave one more file.
-	if isSigned(result) && r.looksRecovered(old) && r.follows(ctx, old, result, index) {
+	if continuity.IsSigned(result) && r.looksRecovered(old) && r.follows(ctx, old, result, index) {
 		return replacement{doubt: cmp.Or(s.doubt, doubtOfOrigin)}, nil
 	}
 	return none, r.refuseSurplus(ctx, old, s)

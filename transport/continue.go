@@ -36,7 +36,7 @@ type ContinueOptions struct {
 	Log        *slog.Logger // nil: discarded
 	// Node is the promoted node by its state, if known. Its id and its promotions identify its entries.
 	Node history.Node
-	// TakeOver promotes this host in place of a master that is lost: Data.fs was recovered. See Prepare.
+	// TakeOver is Adopt for Prepare, except that a new host always begins an epoch of its own.
 	TakeOver bool
 	// Patches is that of ShipOptions. With it, or with a target that has the option, Prepare asks for patches.
 	Patches bool
@@ -69,8 +69,8 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 	if err := newest.mayContinue(o); err != nil {
 		return "", err
 	}
+	hadBackups := auditstate.Used{Data: o.Data}.Had(auditstate.OfOwn(o.Repository))
 	if dir := LocalDir(newest.where); dir != "" && o.Promoted > 0 {
-		hadBackups := auditstate.Used{Data: o.Data}.Had(auditstate.OfOwn(o.Repository))
 		if hadBackups || newest.isOwn(newest.newest.Entry) { // fetch copies only the newest chain
 			if _, _, err := o.planLog(ctx, newest); err != nil {
 				return "", err
@@ -84,8 +84,12 @@ func Continue(ctx context.Context, o ContinueOptions) (continued string, err err
 	if err := o.copyLog(ctx, newest); err != nil {
 		return "", fmt.Errorf("the history in %s could not be copied to %s: %w", newest.where, o.Repository, err)
 	}
-	o.Log.Warn("the repository had no log: it continues the history that a target holds", "repository", o.Repository,
-		"target", newest.where, "entry", newest.head(),
+	level := slog.LevelWarn
+	if (o.Adopt || o.TakeOver) && !hadBackups { // a new server is expected to have none
+		level = slog.LevelInfo
+	}
+	o.Log.Log(ctx, level, "the repository had no log: it continues the history that a target holds",
+		"repository", o.Repository, "target", newest.where, "entry", newest.head(),
 		"next", "if the repository should not have been empty, check its mount; the target has the earlier backups")
 	return newest.where, nil
 }
@@ -166,15 +170,21 @@ type past struct {
 	newest history.Record // the last increment
 	zeros  history.Zeros
 
-	isNewHost bool // see ContinueOptions.isNewHost
-	isDoubt   bool // lacks is only a doubt: a pack may have removed the last transaction
+	provenance      // of Data.fs, on a new host
+	isNewHost  bool // see ContinueOptions.isNewHost
+	isDoubt    bool // lacks is only a doubt: a pack may have removed the last transaction
 }
 
 func (p *past) head() history.Name { return p.sight.Line().At.Name }
 
 // isOwn reports whether this node has written an entry.
 func (p *past) isOwn(e *history.Entry) bool {
-	return e.Node == p.node.ID || e.Host == p.node.Host && e.Path == p.node.Path
+	return e.Node == p.node.ID || p.isFromHere(e)
+}
+
+// isFromHere reports whether an entry has the host and the path of this node. The id of a promoted node moves with it.
+func (p *past) isFromHere(e *history.Entry) bool {
+	return e.Host == p.node.Host && e.Path == p.node.Path
 }
 
 // isAfter reports whether p is longer than another, which may be nil.
@@ -227,6 +237,11 @@ func readPast(ctx context.Context, o ContinueOptions, where string) (*past, erro
 	shares, err := p.compare(ctx, o, target, full)
 	if err != nil || !shares {
 		return nil, err
+	}
+	if p.isNewHost {
+		if p.provenance, err = p.readProvenance(ctx, o.Data); err != nil {
+			return nil, err
+		}
 	}
 	if !o.Replaced && head.Epoch >= o.Promoted && where != o.Repository.String() {
 		p.lost = repository.LeftJournals{Data: o.Data, Blobs: o.Blobs}.Before(ctx, target, head.Name)
@@ -323,32 +338,4 @@ func (p *past) mayContinue(o ContinueOptions) error {
 				fault.Run("diff", p.where, o.Data))
 	}
 	return p.lost
-}
-
-// mayWrite asks the judge, and offers a new host to take over.
-func (p *past) mayWrite(o ContinueOptions) error {
-	v := history.Judge(history.Backup, history.View{Log: p.sight, Adopt: o.Adopt, Node: p.node})
-	const orLost = "if %s is lost for good, and Data.fs was recovered to replace it, run once: %s"
-	takeOver := fault.Run("backup", "--take-over", "--target", "TARGET")
-	var kind error
-	if p.lacks == nil && p.lost == nil {
-		kind = continuity.ErrOtherMaster
-	}
-	switch host := p.sight.Epochs[len(p.sight.Epochs)-1].Host; {
-	case v.Step == history.RecordHead, v.Step == history.CreateNext:
-		return nil
-	case !p.isNewHost:
-	case v.Rule == history.OtherWriter:
-		return fault.New(kind, "").Because(v.Error()).Remedy(orLost+"\n"+
-			"if this host is a copy of the master, stop its zodbrepl jobs\n"+
-			"if this is the master in a new container, set node-name to %s", host, takeOver, host)
-	case p.lacks != nil:
-	case v.Rule == history.OfferOpen, v.Rule == history.NoMaster, v.Rule == history.HandedOver:
-		host = "every other host"
-		fallthrough
-	case v.Rule == history.Superseded:
-		return fault.New(kind, "").Because(incremental.Refusal(v)).
-			Remedy(orLost+"\notherwise %s", host, takeOver, v.NextStep())
-	}
-	return incremental.Refusal(v)
 }

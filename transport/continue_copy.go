@@ -80,11 +80,13 @@ func (o ContinueOptions) copyNames(ctx context.Context, from *past) error {
 }
 
 // planLog is readLog, and records if the repository has lost backups of this node. That must come before the log, in
-// which they count as pruned. A host that replaces a lost one has never had them.
+// which they count as pruned. A new server has never had them.
 func (o ContinueOptions) planLog(ctx context.Context, from *past) ([]*history.Entry, []history.Range, error) {
 	own, used := auditstate.OfOwn(o.Repository), auditstate.Used{Data: o.Data}
 	entries, absent, err := o.readLog(ctx, from)
-	if err != nil || from.isNewHost && used.IsNewHost(o.TakeOver) {
+	isNew := from.isNewHost && used.IsNewHost(o.TakeOver || o.Adopt)
+	hasMoved := o.Adopt && !from.isFromHere(from.newest.Entry) && !used.Had(own)
+	if err != nil || isNew || hasMoved {
 		return entries, absent, err
 	}
 	was, err := repository.ReadLog(o.Repository).Listing(ctx)

@@ -109,7 +109,7 @@ func TestAnotherHostsHistoryIsContinuedOnlyWhenAdopted(t *testing.T) {
 	require.ErrorIs(t, err, fault.Refused)
 	require.ErrorContains(t, err, "bms9")
 	require.ErrorContains(t, err, hostname(t))
-	require.Contains(t, fault.Next(err), "--take-over")
+	require.Contains(t, fault.Next(err), "--adopt")
 	require.Empty(t, tree(t, string(m.repo)))
 	o.Adopt = true
 	from, err := Continue(t.Context(), o)
@@ -145,7 +145,7 @@ func TestAStaleMasterWithoutARepositoryContinuesNothing(t *testing.T) {
 			require.ErrorIs(t, err, fault.Refused)
 			require.ErrorContains(t, err, "bms2 was promoted")
 			require.Contains(t, fault.Next(err), "zodbrepl rejoin")
-			require.Equal(t, !lacks, strings.Contains(fault.Next(err), "--take-over"))
+			require.Equal(t, !lacks, strings.Contains(fault.Next(err), "--replaced"))
 			require.Empty(t, tree(t, string(m.repo)))
 		}
 		if o := m.continuing(dir); lacks {

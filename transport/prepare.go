@@ -17,12 +17,16 @@ import (
 //   - A repository without a log continues the history of the targets: see Continue.
 //   - So does one whose disk has been away while the backups went on.
 //   - The repository of a host that is the master again gets the newest chain from a target that is a plain directory.
-//   - With TakeOver, the backup begins an epoch of this host, unless it may write the newest one.
+//   - With Adopt or TakeOver, the backup continues the history of another host or path, if need be in a new epoch.
 //
-// It reads no target when the repository has a log that reaches the epoch of this node, and has not been away.
+// It reads no target when the repository has a log that reaches the epoch of this node, and has been neither away
+// nor moved.
 func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions) (incremental.BackupOptions, error) {
-	c = c.withDefaults()
-	c.TakeOver = c.TakeOver && c.isNewHost(ctx)
+	c, err := c.withDefaults().chooseWay(ctx)
+	if err != nil {
+		return o, err
+	}
+	o.Adopt = o.Adopt || c.Adopt
 	o.Patches = c.MayPatch
 	if len(c.Targets) > 0 {
 		o.Targets = c.openBriefly

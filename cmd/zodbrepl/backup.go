@@ -125,9 +125,8 @@ func (o *backupOptions) Flags() []cli.Flag {
 		app.IntFlag(&o.level, "level", 0, "the `LEVEL` of compression: gzip 1 (fastest) to 9 (smallest), zstd 1 to 4"),
 		o.JobsFlag(), app.NiceFlag(&o.nice),
 		app.BoolFlag(&o.adopt, "adopt",
-			"continue the history of another host or path, once: this host was renamed, or Data.fs moved"),
-		app.BoolFlag(&o.takeOver, "take-over",
-			"continue the history of a master that is lost, once: Data.fs was recovered, and the repository is new"),
+			"continue the history of another host or path, once: the master has moved here, was renamed, or is lost"),
+		app.BoolFlag(&o.takeOver, "take-over", "like --adopt, for existing scripts"),
 		app.BoolFlag(&o.replaced, "replaced",
 			"back up a Data.fs in which backed-up transactions are missing or changed, once: it was replaced, rolled "+
 				"back or edited"),
@@ -191,6 +190,7 @@ type backup struct {
 	to   transport.Options
 	site transport.ContinueOptions // of each increment
 
+	isStandby    bool
 	audit        *auditor.Runner
 	housekeeping *housekeeping // unless the backup is live
 }
@@ -216,7 +216,7 @@ func newBackup(ctx context.Context, o *backupOptions, out *ui.Console) (*backup,
 	if b.base.Policy, err = o.policy(); err != nil {
 		return nil, err
 	}
-	st, hasState, err := node.ReadState(o.Data)
+	st, _, err := node.ReadState(o.Data)
 	if err != nil {
 		return nil, err
 	}
@@ -233,8 +233,9 @@ func newBackup(ctx context.Context, o *backupOptions, out *ui.Console) (*backup,
 		b.base.Heal = b.audit.Heal
 	}
 	b.base.OtherCopies = b.openOtherCopies
+	b.isStandby = st.Role == node.Standby
 	b.site = asPromoted(st, transport.ContinueOptions{Repository: repo, Data: o.Data, Targets: o.targets,
-		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver && !hasState, Patches: o.patches})
+		Connect: b.to, Blobs: b.base.Blobs.Directory, TakeOver: o.takeOver, Patches: o.patches})
 	if err = node.RequireAddresses(ctx, o.requireAddress); err == nil && st.Role == node.Promoted {
 		err = b.succeed(ctx, st)
 	}
@@ -281,6 +282,9 @@ func (b *backup) increment(ctx context.Context, o incremental.BackupOptions) (re
 	defer func() { b.audit.BackedUp(err) }()
 	site := b.site
 	site.Adopt, site.Replaced, site.Log = o.Adopt, o.Replaced, o.Log
+	if b.isStandby { // node.Backup refuses, and the repository must stay as it is
+		site.Adopt, site.TakeOver = false, false
+	}
 	if err := b.DB.RefuseTarget(ctx); err != nil {
 		return incremental.BackupResult{}, err
 	}

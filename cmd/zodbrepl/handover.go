@@ -31,7 +31,8 @@ func handoverCommand() *app.Command {
 		Name:  "handover",
 		Usage: "exchange the roles of this master and a standby",
 		Text: `On the standby, watch must run with --accept-handover; its --exec starts the
-new ZEO server. On this host, stop ZEO, then run handover.
+new ZEO server. On this host, stop ZEO, then run handover. Afterwards,
+restart the ZEO clients.
 
 handover takes ZODB's lock, makes the last backup, ships it, offers the role
 and waits. Give it the same blob options as your backups. The standby accepts
@@ -259,4 +260,6 @@ func (o *handoverOptions) print(w io.Writer, r handover.Result) {
 	for _, line := range ui.NextLines(a.Complete(watch).Step().String()) {
 		fmt.Fprintln(w, " ", line)
 	}
+	fmt.Fprintln(w, "clients: point the ZEO clients at the new master, and restart them, also if the address stays "+
+		"the same")
 }

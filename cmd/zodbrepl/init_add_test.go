@@ -22,7 +22,8 @@ func TestInitAddsATargetAndKeepsTheRest(t *testing.T) {
 
 	out := s.run(0, line+"--target VAULT --key keys/writer.key")
 	require.Contains(t, out, "packs are sent as patches")
-	require.Regexp(t, ` init .* --key \S*recovery.key`, out)
+	require.Regexp(t, ` init .* --key \S*writer.key`, out)
+	require.NotContains(t, out, "keys/recovery.key", "the standby follows the plain target")
 	s.run(0, "backup --config i.yaml")
 	s.run(0, "verify -r TARGET")
 	s.run(2, "verify -r VAULT")

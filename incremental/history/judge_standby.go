@@ -238,6 +238,7 @@ func (v View) rejoin() Verdict {
 	}
 	if n.Role == Master {
 		switch d, over := v.ended(); {
+		case !over && v.HasLeft:
 		case !over:
 			return v.about(IsMaster, Stop, n.At)
 		case e.Fenced: // the new history is elsewhere

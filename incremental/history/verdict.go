@@ -129,7 +129,7 @@ type advice struct {
 
 func advise(format string, commands ...fault.Command) advice { return advice{format, commands} }
 
-const ifCopy = "if this host is a copy of the master, stop its zodbrepl jobs\n"
+const ifCopy = "if this host is a copy of the master, or its former server, stop its zodbrepl jobs\n"
 
 const rejoinHere = "rejoin, which saves and lists the transactions that only this node has: %s"
 
@@ -214,7 +214,7 @@ var sentences = map[Rule]sentence{
 		what: "{place} gets its backups from {host}, which writes epoch {epoch}, and this node has another host " +
 			"name or Data.fs path",
 		kept: "nothing was written",
-		next: advise(ifCopy+"if this host was renamed or Data.fs was moved, run once: %s", adopt)},
+		next: advise(ifCopy+"if the master has moved here, or was renamed, run once: %s", adopt)},
 	SameName: {kind: fault.Refused,
 		what: "this standby has the node name, {host}, and the Data.fs path of the master that writes to {place}",
 		kept: "nothing was written there, and nothing was applied",
@@ -318,7 +318,8 @@ func (v Verdict) Next() string { return v.NextStep().String() }
 func (v Verdict) NextStep() fault.Step {
 	own := v.step(sentences[v.Rule].next)
 	if w, ok := errors.AsType[writers](v.Err); ok && w.path == w.ownPath { // a container has a new name each time
-		return v.step(advise(ifCopy+"if it is the master, set node-name to {host}, or accept its new name: %s", adopt))
+		return v.step(advise(ifCopy+"if the master has moved here, or was renamed, run once: %s\n"+
+			"if this is the master in a new container, set node-name to {host}", adopt))
 	}
 	// The place knows best whom it admits, which key or option it needs, and which file is damaged.
 	if v.Rule == Unreadable &&

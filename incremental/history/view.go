@@ -223,5 +223,6 @@ type View struct {
 
 	Adopt   bool // the host was moved or renamed
 	NoDrain bool // promote without what cannot be applied
+	HasLeft bool // the master has moved away from this node: another host or path has adopted its epoch
 	Yield   bool // this node gives up its promotion for the other of the same epoch
 }

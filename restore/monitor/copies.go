@@ -176,8 +176,12 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 				s.Role, s.Lineage, s.Epoch = roleMaster, st.Lineage, st.Epoch()
 			}
 		case s.Condition.Name == conditionUndelivered, // the repository would take this promotion for another one's
+			s.Condition.Name == node.ConditionRefused && s.isOfAnother(host, repo), // a copy of it may be outdated
 			len(repo.Epochs) == 0: // it was lost, or is not readable now, and tells nothing
 			_, sight, refusal = s.judgeLog(ctx, p.Source, st, true)
+			if refusal.Name == "" {
+				s.explainNewServer(host, sight, st)
+			}
 		default:
 			sight, refusal = s.judgeTarget(ctx, places[0], repo, p.Source, st)
 		}

@@ -40,7 +40,8 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 		return
 	}
 	if !p.known && p.From != "" && s.Condition.Name == node.ConditionRefused {
-		v.Note(OK, "", "%s: this host is checked as a standby with a copy of Data.fs", s.Condition.Message)
+		v.Note(OK, "", "%s: this host is checked as a standby with a copy of Data.fs; if the master has moved "+
+			"here instead, its first backup needs --adopt", s.Condition.Message)
 		p.follows = true
 		p.checkServer(v)
 		p.checkFollowed(ctx, v)

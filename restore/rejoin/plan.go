@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
@@ -121,7 +122,13 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 			log.Here = history.Other
 		}
 	}
-	v := history.Judge(history.Rejoin, history.View{Node: n, Log: log, Yield: r.YieldPromotion})
+	view := history.View{Node: n, Log: log, Yield: r.YieldPromotion}
+	if history.Judge(history.Rejoin, view).Rule == history.IsMaster {
+		if view.HasLeft, err = r.hasMasterLeft(ctx, log); err != nil {
+			return head, false, node.Unreadable(err)
+		}
+	}
+	v := history.Judge(history.Rejoin, view)
 	if last := len(log.Epochs) - 1; v.Rule == history.IsMaster && log.Epochs[last].Kind == history.Offered {
 		v.Rule, v.Entry = history.OfferOpen, log.Epochs[last].Head // the successor may be the master by now
 	}
@@ -146,6 +153,15 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 		err = incremental.Refusal(v)
 	}
 	return head, false, err
+}
+
+// hasMasterLeft reports whether the master has moved from this host and path to another.
+func (r *rejoin) hasMasterLeft(ctx context.Context, log history.Sight) (bool, error) {
+	var here node.State
+	if err := here.Identify(r.Data); err != nil {
+		return false, err
+	}
+	return continuity.HasMovedFrom(ctx, r.log, log, here.Host, here.Data)
 }
 
 // lags reports whether a log that ends before the entry that this node has applied is its past: Data.fs has the last

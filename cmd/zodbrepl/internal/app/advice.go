@@ -105,6 +105,10 @@ func (a Advisor) Complete(suggested fault.Command) fault.Command {
 	if c == nil || c.OwnShortHelp != "" {
 		return suggested
 	}
+	args := suggested.Args()
+	if a.areTargetsTyped && slices.Contains(args, "--adopt") && !slices.Contains(args, "--target") {
+		suggested = suggested.With("--target", "TARGET") // they may have later backups than a copied repository
+	}
 	d, k := newDraft(c, suggested.Args()), a.Known()
 	if len(c.Arguments) > 0 && !d.takes("path") && c.SelectedBy == "" { // they say what it works on
 		for i, o := range d.options {

@@ -33,7 +33,6 @@ func (s *setup) addToTargets(ctx context.Context, old []byte, file config.File) 
 	if err := s.compareWith(file, "targets", "from", "key"); err != nil {
 		return nil, file, err
 	}
-	s.sameTargets = s.standbyTargets()
 	for _, db := range s.Databases {
 		i := slices.IndexFunc(file.Storages, func(st config.Storage) bool { return st.Name == db.Name })
 		for _, target := range db.targets {
@@ -51,6 +50,10 @@ func (s *setup) addToTargets(ctx context.Context, old []byte, file config.File) 
 			}
 		}
 		db.Key = "" // it is in the URLs
+		if db == s.Databases[0] {
+			configured := site.Of(file.Storages[i])
+			s.added = s.standbyKeys(followedTarget(configured.From, configured.Targets))
+		}
 	}
 	return text, file, nil
 }
@@ -92,6 +95,7 @@ func (s *setup) addTargetSteps() {
 	s.Here = []initStep{{"Restart the services of zodbrepl. The next backup fills a new target. See the result.",
 		[]string{s.commandOf(s.Databases[0], "status")}}}
 	if s.Databases[0].isMaster {
-		s.OnStandby = []initStep{{"Add the same, for after a failover.", []string{s.initLine(s.sameTargets...)}}}
+		same := s.initLine(s.added.key, s.added.targets...)
+		s.OnStandby = []initStep{{"Add the same, for after a failover.", []string{same}}}
 	}
 }

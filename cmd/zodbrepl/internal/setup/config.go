@@ -72,7 +72,7 @@ func (db *initDatabase) pathSettings() []pathSetting {
 		{"repository", one(db.Repository), " # the master backs up into this directory"},
 		{"targets", db.Targets, " # and copies the backups there"},
 		{"from", one(db.From), " # a standby follows this copy"},
-		{"key", one(db.Key), " # encrypts the targets; a standby needs recovery.key"},
+		{"key", one(db.Key), " # encrypts the targets; following an encrypted one needs recovery.key"},
 	}
 }
 

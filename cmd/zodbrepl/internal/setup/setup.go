@@ -92,7 +92,7 @@ type initDatabase struct {
 	targets  []site.Address // Targets, parsed
 	owner    app.Owner
 	isMaster bool // there is a Data.fs, and it is no standby's
-	takeOver bool // its first backup needs --take-over
+	takeOver bool // its first backup needs --adopt
 
 	configuredKey string // Key, or the one that the file has for all databases
 }
@@ -101,11 +101,11 @@ type initDatabase struct {
 type setup struct {
 	*options
 	Result
-	dialog      *dialog  // nil: nobody can be asked
-	serverDir   string   // the working directory of the server; "": no path has needed it
-	retention   string   // the policy by which backups prune; "": they do not
-	patches     string   // the notice that this run has opted in to patches
-	sameTargets []string // the values of --target for a standby; nil unless they add to an existing configuration
+	dialog    *dialog     // nil: nobody can be asked
+	serverDir string      // the working directory of the server; "": no path has needed it
+	retention string      // the policy by which backups prune; "": they do not
+	patches   string      // the notice that this run has opted in to patches
+	added     standbyKeys // zero unless the targets add to an existing configuration
 
 	addresses      map[string]site.Address // of targets, parsed
 	isKeyInherited bool                    // key is from the environment

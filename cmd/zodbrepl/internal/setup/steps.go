@@ -69,7 +69,7 @@ func (s *setup) unitObstacle() string {
 
 // addSteps adds the next steps for both hosts. units says whether the host has the systemd units.
 func (s *setup) addSteps(units bool) {
-	if s.sameTargets != nil {
+	if s.added.targets != nil {
 		s.addTargetSteps()
 		return
 	}
@@ -92,17 +92,22 @@ func (s *setup) addSteps(units bool) {
 	}
 	for _, db := range s.Databases {
 		if db.takeOver {
-			s.Here = append(s.Here, initStep{"Only if the old master is lost for good: continue its history.",
-				[]string{s.commandOf(db, "backup", "--take-over", "--storage", db.Name)}})
+			s.Here = append(s.Here, initStep{"Only if the master has moved here, or is lost: continue its history.",
+				[]string{s.commandOf(db, "backup", "--adopt", "--storage", db.Name)}})
 		}
 	}
 	s.Here = append(s.Here, s.serviceStep(units, "Back up each commit", "live", "backup", "--live"),
 		status, verify, drill)
 	install := initStep{Instruction: "Install zodbrepl and the site at the same paths, and do not start the server."}
-	if site.IsKey(s.Key) || s.hasTarget(func(a site.Address) bool { return a.Key != "" }) {
+	followed := followedTarget(site.Parse(main.From), main.targets)
+	keys := s.standbyKeys(followed)
+	switch {
+	case keys.needsRecovery:
 		install.Instruction += " Copy recovery.key there, and give its path as the key."
+	case site.IsKey(s.Key) || s.hasTarget(func(a site.Address) bool { return a.Key != "" }):
+		install.Instruction += " Copy writer.key there."
 	}
-	same := []string{s.initLine(s.standbyTargets()...)}
+	same := []string{s.initLine(keys.key, keys.targets...)}
 	switch {
 	case len(s.targets) == 0:
 		s.OnStandby = []initStep{{Instruction: "A standby needs a copy of the backups: add targets and from to " +
@@ -117,7 +122,7 @@ func (s *setup) addSteps(units bool) {
 			follow, status, verify, drill}
 	default:
 		s.OnStandby = []initStep{install, {"Replace DIR by the local directory of " + s.targets[0] +
-			", including any ChrootDirectory. It becomes the setting from.", []string{s.initLine("DIR")}},
+			", including any ChrootDirectory. It becomes the setting from.", []string{s.initLine(keys.key, "DIR")}},
 			follow, status, verify, drill}
 	}
 }
@@ -166,30 +171,48 @@ func (s *setup) commandOf(db *initDatabase, words ...string) string {
 
 func recoveryKeyBeside(key string) string { return filepath.Join(filepath.Dir(key), "recovery.key") }
 
-// standbyTargets returns the targets, with recovery.key where the configuration has a key in their URL.
-func (s *setup) standbyTargets() []string {
-	targets := slices.Clone(s.targets)
-	for i, a := range s.Databases[0].targets {
-		switch given := s.addresses[targets[i]]; {
-		case a.Key != "":
-			targets[i] = given.WithKeyFirst(recoveryKeyBeside(a.Key))
-		case a.DecidesKey() && !given.DecidesKey():
-			targets[i] = given.WithKeyFirst(site.NoKey)
-		}
+// followedTarget returns the target that a standby reads: that of the setting from, or else the first one.
+func followedTarget(from site.Address, targets []site.Address) site.Address {
+	if from.String() == "" && len(targets) > 0 {
+		return targets[0]
 	}
-	return targets
+	return from
 }
 
-// initLine returns the command line that repeats this run with the given targets.
-func (s *setup) initLine(targets ...string) string {
+// standbyKeys are the options --target and --key of init on a standby.
+type standbyKeys struct {
+	targets       []string
+	key           string
+	needsRecovery bool
+}
+
+// standbyKeys gives recovery.key only to the followed target. A standby writes to the others after a failover, and
+// never has to decrypt them.
+func (s *setup) standbyKeys(followed site.Address) standbyKeys {
+	keys := standbyKeys{targets: slices.Clone(s.targets), key: s.Key}
+	for i, a := range s.Databases[0].targets {
+		switch given := s.addresses[s.targets[i]]; {
+		case a.Key != "" && a.Is(followed):
+			keys.targets[i], keys.needsRecovery = given.WithKeyFirst(recoveryKeyBeside(a.Key)), true
+		case a.Key != "":
+			keys.targets[i] = given.WithKeyFirst(a.Key)
+		case a.DecidesKey() && !given.DecidesKey():
+			keys.targets[i] = given.WithKeyFirst(site.NoKey)
+		case !a.DecidesKey() && site.IsKey(s.Key) && a.Is(followed):
+			keys.key, keys.needsRecovery = recoveryKeyBeside(s.Key), true
+		}
+	}
+	return keys
+}
+
+// initLine returns the command line that repeats this run with the given key and targets.
+func (s *setup) initLine(key string, targets ...string) string {
 	words := []string{"init", s.SiteConfig, "-r", s.Repository}
 	for _, target := range targets {
 		words = append(words, "--target", target)
 	}
-	if site.IsKey(s.Key) {
-		words = append(words, "--key", recoveryKeyBeside(s.Key))
-	} else if s.Key == site.NoKey {
-		words = append(words, "--key", site.NoKey)
+	if key != "" {
+		words = append(words, "--key", key)
 	}
 	if s.Config != app.DefaultConfig {
 		words = append(words, "-o", s.Config)
