@@ -177,3 +177,7 @@ func (p *past) mayWrite(o ContinueOptions) error {
 	}
 	return incremental.Refusal(v)
 }
+
+// ifMovedHere is the next step of a new server whose first backup had no targets, and so began another history.
+const ifMovedHere = "if the master has moved here, and has begun a new repository without this target: move the " +
+	"contents of that repository away, and back up once with --adopt and this target"

@@ -38,8 +38,12 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 		return true, s.askForFull(ctx, v)
 	}
 	if err = explained(v); err != nil && isOther(v) && v.Rule != history.Unreadable && s.checkAnew() != nil {
+		moved := "if this host is the master's former server, stop its zodbrepl jobs"
+		if v.Rule == history.Foreign {
+			moved = ifMovedHere
+		}
 		err = fault.New(nil, "").Because(err).Remedy("compare the two histories: %s\n"+
-			"if that of the target is right, recover from the target or rejoin it\n"+
+			"if that of the target is right, recover from the target or rejoin it\n"+moved+"\n"+
 			"if that of this repository is right, ship to a new prefix or directory: this target holds only one",
 			fault.Run("log", "-r", s.where))
 	}

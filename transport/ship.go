@@ -218,8 +218,7 @@ func explained(v history.Verdict) error {
 	if v.Rule == history.Foreign {
 		return fault.New(nil, "").Because(v.Error()).
 			Remedy("correct the path of the target: each database needs its own repository and targets\n" +
-				"if the master has moved here, and has begun a new repository without this target: move the " +
-				"contents of that repository away, and back up once with --adopt and this target")
+				ifMovedHere)
 	}
 	return v.Error()
 }

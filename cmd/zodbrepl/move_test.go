@@ -185,3 +185,23 @@ func TestALiveBackupAdoptsAfterAMove(t *testing.T) {
 		}
 	}
 }
+
+func TestInitOnANewServerNamesAdopt(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind, key string
+		move
+	}{
+		"a new repository":    {"directory", "none", move{repository: "left"}},
+		"a copied repository": {"directory", "none", move{repository: "copied"}},
+		"a promoted master":   {"directory", "none", move{repository: "copied", isPromoted: true}},
+		"only writer.key":     {"encrypted directory", "keys/writer.key", move{repository: "copied"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newMovingSite(t, c.kind, c.move)
+			s.copyToNewServer(c.move)
+			s.writeZEOConf()
+			steps := s.run(0, "init zeo.conf -r c/repo --target TARGET -o i.yaml --key "+c.key)
+			require.Contains(t, steps, "backup --adopt --storage main")
+		})
+	}
+}

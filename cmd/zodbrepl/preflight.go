@@ -101,7 +101,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 			break
 		}
 	}
-	result.TakeOver = takeOver.Load() && result.Level >= monitor.Critical
+	result.TakeOver = takeOver.Load()
 	result.MapCommands(o.Advisor().Complete)
 	mu.Lock()
 	defer mu.Unlock()

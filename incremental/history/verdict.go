@@ -321,6 +321,10 @@ func (v Verdict) NextStep() fault.Step {
 		return v.step(advise(ifCopy+"if the master has moved here, or was renamed, run once: %s\n"+
 			"if this is the master in a new container, set node-name to {host}", adopt))
 	}
+	if v.Rule == OtherWriter && v.Err == nil { // of a shipment: the repository ends before the other's backups
+		return v.step(advise(ifCopy+"if the master has moved back here, replace the repository with that of {host} "+
+			"or with an empty one, and run once: %s", adopt))
+	}
 	// The place knows best whom it admits, which key or option it needs, and which file is damaged.
 	if v.Rule == Unreadable &&
 		(errors.Is(v.Err, fs.ErrPermission) || errors.Is(v.Err, fault.Usage) || errors.Is(v.Err, fault.Corrupt)) {

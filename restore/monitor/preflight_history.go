@@ -39,7 +39,7 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 		fail(v, err)
 		return
 	}
-	if !p.known && p.From != "" && s.Condition.Name == node.ConditionRefused {
+	if !p.known && p.couldFollow() && s.Condition.Name == node.ConditionRefused {
 		v.Note(OK, "", "%s: this host is checked as a standby with a copy of Data.fs; if the master has moved "+
 			"here instead, its first backup needs --adopt", s.Condition.Message)
 		p.follows = true
@@ -61,7 +61,8 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 	}
 	if err := p.otherMaster(ctx, s); err != nil { // its next steps replace those of a former master
 		fail(v, err)
-		s.Condition, s.Copies = node.Condition{}, s.Copies[:1]
+		s.Copies = slices.DeleteFunc(s.Copies[:1], s.isCondition)
+		s.Condition = node.Condition{}
 	}
 	a := assessment{Status: s, List: v}
 	a.assessCondition()
@@ -90,10 +91,18 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 	a.assessRecords()
 }
 
+// couldFollow reports whether this host has a repository to follow, and the key for it.
+func (p *preflight) couldFollow() bool {
+	return p.From != "" && !slices.ContainsFunc(p.sites, func(s *site) bool {
+		return s.where == p.From && s.works && backend.AbilitiesOf(s.place).Has(backend.IsSealed)
+	})
+}
+
 // otherMaster returns the refusal of a first backup that can take over from the master of a target; nil for any other.
 func (p *preflight) otherMaster(ctx context.Context, s Status) error {
 	for i, c := range s.Copies {
-		if i == 0 || c.Standby || s.Copies[0].unlogged != noBackupYet || p.Shares == nil {
+		isFirst := s.Copies[0].unlogged == noBackupYet || s.Condition.Name == node.ConditionRefused
+		if i == 0 || c.Standby || !isFirst || p.Shares == nil {
 			continue
 		}
 		if _, err := p.Shares(ctx, c.Where); errors.Is(err, continuity.ErrOtherMaster) {

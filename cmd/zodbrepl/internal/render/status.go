@@ -356,7 +356,7 @@ func promotionRows(p *node.PromotionReport, now time.Time) []ui.Row {
 type Checked struct {
 	Storage string `json:"storage,omitempty"`
 	monitor.Verdict
-	// TakeOver: one CRITICAL finding of the preflight is that the first backup needs --adopt.
+	// TakeOver: the preflight has found that a first backup on this host needs --adopt.
 	TakeOver bool `json:"needs_take_over,omitempty"`
 
 	Status *monitor.Status `json:"-"` // nil: it could not be read

@@ -64,9 +64,9 @@ func (db *initDatabase) preflight(ctx context.Context, config string) error {
 		db.Findings = append(db.Findings, monitor.Finding{Level: levelNamed(f.Level), Text: f.Finding, Next: f.Remedy})
 	}
 	// If that is the only problem, the host is set up, and the rest is the operator's decision. The gravest is first.
-	db.takeOver = result.TakeOver && db.Level == monitor.Critical &&
+	db.takeOver = result.TakeOver && len(db.Findings) > 0 &&
 		!slices.ContainsFunc(db.Findings[1:], func(f monitor.Finding) bool { return f.Level > monitor.Warning })
-	if db.takeOver {
+	if db.takeOver && db.Level == monitor.Critical {
 		db.Level, db.Findings[0].Level = monitor.Warning, monitor.Warning
 	}
 	return nil
