@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/sys/durable"
 )
@@ -313,7 +314,8 @@ func (t *tidying) explainReturn(ctx context.Context) {
 	}
 	if len(t.listing.NewestFiles()) == 0 {
 		if t.isChainElsewhere(ctx) {
-			t.broken, t.hasReturned = "the newest chain is only on a target", true
+			t.broken = "the newest chain is only on a target"
+			t.hasReturned = !auditstate.Used{Data: t.Data}.Had(auditstate.OfOwn(t.Repository))
 		}
 		return
 	}

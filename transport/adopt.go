@@ -119,8 +119,8 @@ func (o ContinueOptions) replacesLostHost(ctx context.Context) bool {
 	return err == nil && !hasBackups && !isAutomatic
 }
 
-// updateCopied continues the log of a repository that was copied before the last backups of the old server. The targets
-// have those entries, and would refuse others with the same numbers. A crash leaves the states of
+// updateCopied continues the log of a repository that was copied before the last backups of the old server. The
+// targets have those entries, and would refuse others with the same numbers. A crash leaves the states of
 // continueReturned. The next run takes the data of the unmarked entries for lost, and heals or reports that.
 func (o ContinueOptions) updateCopied(ctx context.Context, own history.Sight, from *past) error {
 	head := own.Hint().Head

@@ -111,6 +111,7 @@ func (s *setup) planConfig(ctx context.Context) (c configChange, err error) {
 		db.configuredKey = cmp.Or(db.Key, app.First(file.Storages[i], "key"))
 		configured := site.Of(file.Storages[i]) // its URLs may have got keys since init wrote them
 		db.targets, db.Targets, db.From = configured.Targets, site.Texts(configured.Targets), configured.From.String()
+		db.from = configured.From
 	}
 	return c, nil
 }

@@ -91,8 +91,9 @@ type initDatabase struct {
 
 	targets  []site.Address // Targets, parsed
 	owner    app.Owner
-	isMaster bool // there is a Data.fs, and it is no standby's
-	takeOver bool // its first backup needs --adopt
+	from     site.Address // as configured
+	isMaster bool         // there is a Data.fs, and it is no standby's
+	takeOver bool         // its first backup needs --adopt
 
 	configuredKey string // Key, or the one that the file has for all databases
 }

@@ -99,7 +99,7 @@ func (s *setup) addSteps(units bool) {
 	s.Here = append(s.Here, s.serviceStep(units, "Back up each commit", "live", "backup", "--live"),
 		status, verify, drill)
 	install := initStep{Instruction: "Install zodbrepl and the site at the same paths, and do not start the server."}
-	followed := followedTarget(site.Parse(main.From), main.targets)
+	followed := followedTarget(main.from, main.targets)
 	keys := s.standbyKeys(followed)
 	switch {
 	case keys.needsRecovery:
