@@ -96,6 +96,7 @@ func TestServeAnswersForAllDatabases(t *testing.T) {
 	code, body = httpGet(t, url+"/")
 	require.Equal(t, 200, code)
 	require.Contains(t, body, "<h1>Cannot determine whether all is well</h1>")
+	require.Regexp(t, `is up to date</p><p class="reach">reaches back to .* UTC, in 1 chain<`, body)
 	until(t, "what a repository has", func() bool {
 		_, body = httpGet(t, url+"/")
 		return strings.Contains(body, "1 increment since") && strings.Contains(body, "; the next prune removes none<")

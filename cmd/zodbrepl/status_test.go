@@ -61,6 +61,7 @@ func TestStatusAtATerminalIsColouredAndAsWideAsThat(t *testing.T) {
 	free := regexp.MustCompile(`[\d.]+ .iB\s+free`) // others write to that disk, too
 	require.Equal(t, free.ReplaceAllString(plain, ""), free.ReplaceAllString(shownAt(t, 60, 24), ""))
 	shownAt(t, 5, 2)
+	require.Regexp(t, `/one: is up to date; .*\n.*\n +reaches back to 2024-03-01 10:00:`, shownAt(t, 500, 24))
 }
 
 func TestStatusWatchLeavesTheTerminalAsItWas(t *testing.T) {
