@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/coverage"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
@@ -147,6 +148,13 @@ func (o observed) noteNewCopies(ctx context.Context, s monitor.Status, l monitor
 	return hasNoted
 }
 
+// policiesOf returns the policies that prune and ship --all would apply to a copy.
+func (o observed) policiesOf(where site.Address) coverage.Policies {
+	ship, _ := app.Resolve[*shipOptions](shipCommand(), &o.Common) // ship reports an invalid setting
+	return coverage.Policies{OfPrune: coverage.Retains(auditPolicy(&o.Common)(where)),
+		OfShip: coverage.Retains(olderChains{shipOptions: ship}.policyOf(where))}
+}
+
 // readStatus asks each place for a short time only.
 func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) {
 	if _, err := o.Connect(o.log); err != nil {
@@ -164,8 +172,7 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 		defer place.Close()
 		status.Places = append(status.Places, monitor.Place{Source: place, Local: where.Local()})
 		if o.withReach {
-			keep, _ := keepOf(&o.Common, where) // prune reports an invalid policy
-			status.Keeps = append(status.Keeps, keep)
+			status.Policies = append(status.Policies, o.policiesOf(where))
 		}
 	}
 	from, st, err := o.DB.Followed()

@@ -96,7 +96,7 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 			return err
 		}
 		for _, where := range append([]site.Address{v.own}, v.targets...) {
-			other, err := keepOf(&o.Common, where)
+			other, err := o.keepOf(where)
 			if err != nil || retainsMore(other, p.Keep) || slices.ContainsFunc(o.awaited, where.Is) {
 				v.longer = append(v.longer, where)
 			}
@@ -129,8 +129,8 @@ func (o *pruneOptions) notePruned(ctx context.Context, place backend.Source, res
 }
 
 // keepOf returns the policy that the settings or its URL give a copy.
-func keepOf(c *app.Common, where site.Address) (retention.Keep, error) {
-	other, err := pruneOptionsFor(c, where)
+func (o *pruneOptions) keepOf(where site.Address) (retention.Keep, error) {
+	other, err := pruneOptionsFor(&o.Common, where)
 	if err != nil {
 		return retention.Keep{}, err
 	}

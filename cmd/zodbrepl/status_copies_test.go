@@ -69,7 +69,7 @@ func TestStatusShowsHowFarBackEachCopyReaches(t *testing.T) {
 	require.Regexp(t, `(?s)^OK .*repo: has everything\n.* reaches back to .*, in 3 chains\n`+
 		`.*does not have 1 older chain .*does not have 2 older chains .*zodbrepl ship --all`, s.run(0, "status"))
 
-	s.configure("targets: ['WRITE', 'TARGET']\nkeep-daily: 2")
+	s.configure("targets: ['WRITE', 'TARGET']\nkeep-daily: 2\nprune-targets: true")
 	notes := s.statusJSON("").Notes
 	require.Len(t, notes, 1, "the oldest chain has expired")
 	require.Contains(t, notes[0].Message, "1 older chain ")
@@ -77,6 +77,10 @@ func TestStatusShowsHowFarBackEachCopyReaches(t *testing.T) {
 	s.run(0, "prune -r READ --keep-last 1 --config other.yaml --node-name other")
 	require.Equal(t, []int{3, 1, 1}, s.chainCounts(""), "in spite of the cached listings")
 	require.Equal(t, notes, s.statusJSON("").Notes, "what the bucket has pruned is not sent again")
+
+	s.configure("targets: ['WRITE', 'TARGET']")
+	s.run(0, "ship --all")
+	require.Empty(t, s.statusJSON("").Notes)
 
 	fulls, _ := filepath.Glob("repo/*.fsz")
 	require.NoError(t, os.Remove(fulls[0]))
@@ -87,6 +91,26 @@ func TestStatusShowsHowFarBackEachCopyReaches(t *testing.T) {
 	}
 	require.Equal(t, []int{2, -1, -1}, s.chainCounts(""))
 	require.Contains(t, s.run(0, "status"), "how far back it reaches is not known")
+}
+
+func TestTheStepOfANoteSendsTheOlderChains(t *testing.T) {
+	for old, added := range map[string]string{"TARGET": "WRITE", "WRITE": "TARGET"} {
+		t.Run("to "+added, func(t *testing.T) {
+			const policy = "']\nprune: true\nkeep-last: 1"
+			s := newUnlockedSite(t)
+			s.configure("targets: ['" + old + policy)
+			s.addChains(3, 1)
+			s.configure("targets: ['" + old + "', '" + added + policy)
+			s.run(0, "backup")
+			require.Equal(t, []int{1, 3, 1}, s.chainCounts(""))
+
+			_, step, _ := strings.Cut(s.statusJSON("").Notes[0].Remedy, "zodbrepl ")
+			step, _, _ = strings.Cut(step, "\n")
+			s.run(0, strings.Replace(step, "RECOVERY.KEY", "keys/recovery.key", 1))
+			require.Equal(t, []int{1, 3, 3}, s.chainCounts(""))
+			require.Empty(t, s.statusJSON("").Notes)
+		})
+	}
 }
 
 func TestTheReachOfABucketCostsNoRequest(t *testing.T) {

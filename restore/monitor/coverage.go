@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/health/coverage"
@@ -92,8 +91,8 @@ func (s Status) forCoverage(c Copy, o StatusOptions) coverage.Copy {
 	i := slices.IndexFunc(o.Places, func(p Place) bool { return p.Source.String() == c.Where })
 	known := coverage.Copy{Inventory: c.inventory, Local: backend.Dir(o.Places[i].Local), Since: c.usedSince()}
 	known.HasHolds = slices.ContainsFunc(s.Held, func(h holds.Shown) bool { return h.Repository == c.Where })
-	if i < len(o.Keeps) && o.Keeps[i] != (retention.Keep{}) {
-		known.Policy = o.Keeps[i].Retains
+	if i < len(o.Policies) {
+		known.Policies = o.Policies[i]
 	}
 	return known
 }

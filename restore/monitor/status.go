@@ -14,7 +14,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/coverage"
 	"zodbrepl/internal/health/holds"
@@ -36,7 +35,7 @@ type StatusOptions struct {
 	Places []Place
 	// WithReach also reads how far back each repository reaches, and the Notes. No verdict depends on these.
 	WithReach bool
-	Keeps     []retention.Keep // the retention policies of the Places, as far as they are known
+	Policies  []coverage.Policies // of the Places, as far as they are known
 }
 
 // Status is the state of a node. It is read without a lock: a watch may apply increments meanwhile.

@@ -35,8 +35,8 @@ func newNote(kind string, about backend.Source, message string, step fault.Step)
 // Copy is a repository or a target whose inventory is known.
 type Copy struct {
 	*Inventory
+	Policies
 	Local    backend.Dir // "": it is encrypted, or on another host
-	Policy   Retains     // nil: the settings give it none
 	Since    time.Time   // when this host began to use it; zero: long ago
 	HasHolds bool
 }
@@ -74,9 +74,9 @@ func (s Site) isNamed(stamp repository.Stamp) bool {
 // olderChainsFor returns a note if ship --all would give a target older chains.
 func (s Site) olderChainsFor(ctx context.Context, target Copy) []Note {
 	readable, sealed := s.offered(ctx, target)
-	if target.Policy != nil && len(readable)+len(sealed) > 0 {
+	if target.OfShip != nil && len(readable)+len(sealed) > 0 {
 		all := union(s.Copies)
-		retained, _ := verdicts(all, target.Policy, s.Now.Add(day)) // stamps may be a little ahead
+		retained, _ := verdicts(all, target.OfShip, s.Now.Add(day)) // stamps may be a little ahead
 		isUnwanted := func(stamp repository.Stamp) bool {
 			return !slices.Contains(retained, stamp) && !s.isNamed(stamp)
 		}

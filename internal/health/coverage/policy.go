@@ -11,6 +11,10 @@ import (
 // Retains reports for each of several recovery points, the newest first, whether a retention policy selects it.
 type Retains func(points []time.Time) []bool
 
+// Policies are the retention policies that prune and ship --all would apply to a copy; nil: none. They differ for a
+// target to which only the general settings give one, and that this host does not prune.
+type Policies struct{ OfPrune, OfShip Retains }
+
 // maxSpread bounds the recovery points that stand for the deltas of a chain that was not listed.
 const maxSpread = 100
 

@@ -31,18 +31,18 @@ func (s Site) unpruned(ctx context.Context, c Copy) []Note {
 	switch {
 	case !isMaster, c.HasHolds, c.Since.After(then), c.Count() < 2, c.chains[1].stamp.Time().After(then):
 		return nil
-	case c.Local == "" && (c.Policy == nil || s.HasPatches):
+	case c.Local == "" && (c.OfPrune == nil || s.HasPatches):
 		return nil // a prune there leaves no trace while nothing has expired, or only the bases of patches have
 	case c.mayBePruned(ctx, s.Now):
 		return nil
 	}
 
 	message, step := s.describeUnpruned(c)
-	if c.Policy == nil {
+	if c.OfPrune == nil {
 		step = fault.Stepf("choose keep settings, and %s\nto keep everything, set keep-last: -1", step)
 		return []Note{newNote(notPruned, c.src, message, step)}
 	}
-	_, expired := verdicts(c.chains, c.Policy, then)
+	_, expired := verdicts(c.chains, c.OfPrune, then)
 	expired = slices.DeleteFunc(expired, s.isNamed)
 	if len(expired) == 0 {
 		return nil
