@@ -517,7 +517,7 @@ func TestStandbyStatusesAreRead(t *testing.T) {
 	require.NotContains(t, said.String(), own.Node, "the master is no standby")
 	require.Contains(t, said.String(), bad)
 	require.Contains(t, said.String(), "the former master does not follow yet")
-	require.NotContains(t, said.String(), "remove standby/"+former.Node)
+	require.NotContains(t, said.String(), "retire "+former.Node)
 	require.Contains(t, said.String(), "a piece is missing")
 	require.Contains(t, said.String(), "a standby lags")
 	require.Equal(t, []Lag{{behind.Host, behind.Data, 1, m.increments()[1].Entry.Created}}, res[0].Lags)
@@ -547,7 +547,7 @@ func TestStandbyStatusesAreRead(t *testing.T) {
 	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, foreign))
 	out = again()
 	require.Equal(t, 1, strings.Count(out, "level=WARN"), out)
-	require.Contains(t, out, "remove standby/"+foreign.Node+" from the target")
+	require.Contains(t, out, "zodbrepl retire "+foreign.Node)
 }
 
 // The standby's clock is ahead, and retention has removed the entry that it needs next.

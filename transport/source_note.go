@@ -41,8 +41,8 @@ func RefuseTarget(ctx context.Context, dir backend.Dir, data string, source back
 	if isNoted && isSameDir(ctx, dir, backend.Dir(note.Target)) { // a copy of a target is none
 		if path, err := incremental.ResolveData(data); err == nil && note.Data == history.Printable(path) {
 			source = backend.Dir(note.Repository)
-			replace = fault.Stepf("take it out of any configured targets, then: rm %s",
-				fault.Quote(dir.Path(hintfacts.SourceFile)))
+			replace = fault.Stepf("take it out of any configured targets, then: %s",
+				fault.Run("retire", note.Target, "--discard", "-r", source))
 		}
 	}
 	if source == "" {

@@ -133,7 +133,7 @@ func (c standbyCheck) statuses(ctx context.Context,
 // warnOf warns of a standby that does not follow, or lags too long: once, as it may never come back.
 func (c standbyCheck) warnOf(ctx context.Context, hint *hints.Hint, a repository.StandbyStatus, l Lag) {
 	file := "standby/" + a.Node
-	over := "if this standby no longer exists, remove " + file + " from the target"
+	over := fault.Stepf("if this standby no longer exists: %s", fault.Run("retire", a.Node))
 	waits := time.Since(l.Since).Abs() // the standby's clock may be ahead
 	level := func(reason string) slog.Level { return warnIf(hintfacts.Warnings(hint).IsNewReason(file, reason)) }
 	switch {
@@ -145,14 +145,14 @@ func (c standbyCheck) warnOf(ctx context.Context, hint *hints.Hint, a repository
 		c.route.logger.Log(ctx, level(a.Role), "the former master does not follow yet: run zodbrepl watch there "+
 			"(after a failover, run zodbrepl rejoin first)", "target", c.route.where, "host", a.Host)
 	case a.Condition != "" && a.Condition != "current" && a.Condition != "behind":
-		c.route.logger.Log(ctx, level(a.Condition), "a standby does not follow; "+over, "target", c.route.where,
+		c.route.logger.Log(ctx, level(a.Condition), "a standby does not follow", "target", c.route.where,
 			"standby", a.Host, "condition", a.Condition, "reason", a.Message,
-			"next", "on the standby, zodbrepl status shows what to do")
+			"next", fault.Stepf("on the standby, zodbrepl status shows what to do\n%s", over))
 	case !l.Since.IsZero() && waits > lagLimit:
-		c.route.logger.Log(ctx, level("lags"), "a standby lags: is watch running there? "+over,
+		c.route.logger.Log(ctx, level("lags"), "a standby lags: is watch running there?",
 			"target", c.route.where,
 			"standby", a.Host, "increments", l.Increments, "waiting", waits.Round(time.Second),
-			"applied", a.Entry.Name, "tid", a.LastTID)
+			"applied", a.Entry.Name, "tid", a.LastTID, "next", over)
 	case a.Condition == "behind": // a rejoin has made it a standby, and watch has not followed since
 	default:
 		if hintfacts.Warnings(hint).Has(file) { // whoever got that warning gets its end

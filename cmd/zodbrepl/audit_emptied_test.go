@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
@@ -56,7 +56,14 @@ func (s *offsite) acceptLoss(check, warning string) {
 	s.t.Helper()
 	said := s.run(1, check)
 	require.Contains(s.t, said, warning)
-	require.NoError(s.t, os.Remove(regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(said)[1]))
+
+	// A script for release 1.0 ends the warning like this.
+	repo, _ := filepath.Glob("*repo") // it may have been renamed
+	of := auditstate.OfOwn(backend.Dir(site.Absolute(repo[0])))
+	if !strings.HasPrefix(warning, "repo") && !strings.Contains(said, "repo "+warning) {
+		of.Copy = site.Parse(s.words["TARGET"]).Name
+	}
+	require.NoError(s.t, os.Remove(of.Repository.Path(of.File("healed"))))
 }
 
 func TestAnEmptiedRepositoryIsAWarning(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -427,8 +426,7 @@ func TestAFormerTargetHoldsUpOnlyTheLossOfAChain(t *testing.T) {
 	s.later(48 * time.Hour)
 	s.run(0, "backup A -r repo")
 	said := s.run(2, "check --data a/Data.fs -r repo")
-	step := regexp.MustCompile(`no longer used: rm (\S+)`).FindStringSubmatch(said)
-	require.NoError(t, os.Remove(step[1]))
+	s.run(0, stepIn(t, s.run(3, stepIn(t, said, "retire /")), "retire"))
 	s.later(50 * time.Hour)
 	require.Contains(t, s.run(0, "backup A -r repo"), "no other copy has them")
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"testing"
 	"time"
 
@@ -41,7 +40,8 @@ func (s *readOnlySite) replace(dir string) {
 
 func (s *readOnlySite) acceptEmptied() {
 	s.Helper()
-	require.NoError(s, os.Remove(regexp.MustCompile(`rm (\S+healed)`).FindStringSubmatch(s.run(1, "check"))[1]))
+	require.Contains(s, s.run(1, "check"), "this warning ends")
+	require.NoError(s, os.Remove(s.path("one/repo/hints/audit-own.healed")))
 	s.run(0, "backup")
 	s.run(0, "check")
 }

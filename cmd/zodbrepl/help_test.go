@@ -225,7 +225,7 @@ func TestAnArgumentInPlaceOfAnOptionIsExplained(t *testing.T) {
 // Where a command works on one Data.fs, the flag has the same name everywhere; recover writes one.
 func TestTheDataFsHasOneFlag(t *testing.T) {
 	without := map[string]bool{"ship": true, "recover": true, "drill": true, "list": true, "log": true,
-		"prune": true, "version": true, "config": true, "init": true, "keygen": true, "retire": true}
+		"prune": true, "version": true, "config": true, "init": true, "keygen": true}
 	for _, c := range commands() {
 		names := [][]string{}
 		for _, f := range flagsOf(c) {

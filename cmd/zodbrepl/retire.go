@@ -32,15 +32,19 @@ target. An unknown name gets the list of the known ones.
 
 If only that copy has some recovery points, or if that is unknown, retire
 shows them and the ship --all that saves them, and exits with code 3.
---discard gives them up. --dry-run shows the same, and exits with code 0.`,
-		Example:    "zodbrepl retire bms2 -r /var/backups/zodb\nzodbrepl retire /mnt/old -r /var/backups/zodb --dry-run",
+--discard gives them up. --dry-run shows the same, and exits with code 0.
+
+With --discard, NAME may also be the kind of a finding about Data.fs or the
+repository that you accept, such as abandoned-transactions.`,
+		Example: "zodbrepl retire bms2 -r /var/backups/zodb\n" +
+			"zodbrepl retire /mnt/old -r /var/backups/zodb --dry-run",
 		Codes:      []int{3, 75},
 		Usual:      "dry-run discard repository json storage",
 		Use:        site.Observes,
 		Is:         app.ForEach,
-		SelectedBy: "target",
+		SelectedBy: "data repository target",
 		Unchanged:  "no backup was removed",
-		Settings:   "repository targets:target" + app.PlaceSettings,
+		Settings:   "data repository targets:target" + app.PlaceSettings,
 		Options:    func() app.Options { return &retireOptions{} },
 		Run:        retireAll,
 	}
@@ -54,8 +58,11 @@ type retireOptions struct {
 
 func (o *retireOptions) Flags() []cli.Flag {
 	return o.WithPlace(
-		o.RepositoryFlag(),
-		app.ListFlag(&o.targets, "target", "a `TARGET` of the repository, besides those that this host has shipped to"),
+		o.DataFlag("this node's `DATA.FS`").StringFlag,
+		app.TextFlag(&o.Repository, "repository r", "",
+			"the `REPOSITORY` that the master backs up into, or that the standby follows"),
+		app.ListFlag(&o.targets, "target",
+			"a `TARGET` of the repository, besides those that this host has shipped to"),
 		app.BoolFlag(&o.discard, "discard",
 			"give up the recovery points that only this copy has, or may have; its files stay"),
 		o.DryRunFlag(), o.JSONFlag(),
@@ -104,7 +111,7 @@ func runRetire(ctx context.Context, d retiring, out *ui.Console) error {
 	next := p.Afterwards
 	if isRefused {
 		giveUp := fault.Run("retire", d.fullName(), "--discard")
-		next = retire.Lines(p.Save, fault.Stepf("to give up what only this copy has: %s", giveUp))
+		next = retire.Lines(p.Save, fault.Stepf("to accept the loss: %s", giveUp))
 	}
 	p.DryRun = o.DryRun
 	p.IsRetired = !isRefused && !o.DryRun
@@ -119,12 +126,13 @@ func runRetire(ctx context.Context, d retiring, out *ui.Console) error {
 	if err != nil || !isRefused || o.DryRun {
 		return err
 	}
-	has := "has"
-	if len(p.Sole) == 0 {
-		has = "may have"
+	risk := "has recovery points that no other copy has"
+	if p.Finding != "" {
+		risk = "may hold the last backups from before its fault"
+	} else if len(p.Sole) == 0 {
+		risk = "may have recovery points that no other copy has"
 	}
-	return fault.New(fault.Refused, "%s %s recovery points that no other copy has", p.Copy, has).
-		Keeping("nothing was retired").Remedy("%s", next)
+	return fault.New(fault.Refused, "%s %s", p.Copy, risk).Keeping("nothing was retired").Remedy("%s", next)
 }
 
 func printRetire(w io.Writer, r retire.Result, isRefused bool) {
@@ -132,6 +140,7 @@ func printRetire(w io.Writer, r retire.Result, isRefused bool) {
 		plain.Fprintf(w, "note: %s\n", problem)
 	}
 	switch {
+	case r.Finding != "":
 	case len(r.Sole) > 0:
 		printSole(w, r)
 	case r.IsUnknown:

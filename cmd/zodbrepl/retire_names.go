@@ -11,6 +11,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/health/retire"
@@ -25,6 +26,7 @@ type retiring struct {
 	options *retireOptions
 	name    string
 	targets []*retire.Copy // those that the name fits
+	finding *retire.Plan   // nil: the name is not the kind of a recorded finding
 }
 
 // survey opens and reads all copies that this host knows.
@@ -39,6 +41,16 @@ func (o *retireOptions) survey(ctx context.Context, log *slog.Logger) (d retirin
 	}
 	if err := app.CheckTargets(o.DB.Targets); err != nil {
 		return d, err
+	}
+
+	if o.DB.Repository.Name == "" {
+		if o.DB.Repository, err = o.DB.Current(); err != nil {
+			return d, err
+		}
+	}
+	if o.DB.Repository.Name == "" {
+		return d, fault.New(fault.Usage, "retire: --repository is required").
+			Remedy("give the master's repository with -r, or its configuration with --config")
 	}
 
 	typed := site.Parse(d.name)
@@ -60,6 +72,9 @@ func (o *retireOptions) survey(ctx context.Context, log *slog.Logger) (d retirin
 		d.targets = abbreviated
 	}
 	d.Survey = s.Survey(ctx)
+	if p, ok := s.Finding(ctx, finding.Kind(d.name)); ok && !d.knowsName() {
+		d.finding = &p
+	}
 	return d, ctx.Err()
 }
 
@@ -148,7 +163,9 @@ func (d retiring) close() {
 	}
 }
 
-func (d retiring) knowsName() bool { return len(d.targets) > 0 || d.HasStandby(d.name) }
+func (d retiring) knowsName() bool {
+	return len(d.targets) > 0 || d.HasStandby(d.name) || d.finding != nil
+}
 
 // fullName returns the argument in a form that is valid in any directory.
 func (d retiring) fullName() string {
@@ -159,6 +176,9 @@ func (d retiring) fullName() string {
 }
 
 func (d retiring) plan(ctx context.Context) (retire.Plan, error) {
+	if d.finding != nil {
+		return *d.finding, nil
+	}
 	if len(d.targets) == 0 {
 		return d.Standby(ctx, d.name)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -183,7 +184,7 @@ func TestRetireEndsTheHoldsAndAlarmsOfAStandby(t *testing.T) {
 			s.run(0, "ship")
 			s.nights(3, 1, "backup --full")
 			require.GreaterOrEqual(t, len(s.holds()), 4, "of lag and of damage, in both copies")
-			s.run(2, "check --max-lag 1h")
+			step := stepIn(t, s.run(2, "check --max-lag 1h"), "retire")
 			require.Contains(t, s.run(2, "retire c"), "standbys: b (")
 			if s.bucket != nil {
 				s.bucket.Intercept(s3test.DenyDelete)
@@ -192,7 +193,7 @@ func TestRetireEndsTheHoldsAndAlarmsOfAStandby(t *testing.T) {
 			for _, point := range []string{"reports removed", "holds ended", "status removed"} {
 				s.killRetire("B", point)
 			}
-			s.run(0, "retire b")
+			s.run(0, step)
 			require.Empty(t, s.holds())
 			s.run(0, "check --max-lag 1h")
 			require.Contains(t, s.run(2, "retire b"), "standbys: none")
@@ -240,4 +241,54 @@ func TestRetireWorksOnEachDatabaseThatHasTheCopy(t *testing.T) {
 	require.Contains(t, said(t, 0, "retire disk/two --dry-run --json"), `"one": null`)
 	require.Regexp(t, `(?s)retired \S*disk/one.*retired \S*disk/two`, said(t, 0, "retire disk/"))
 	said(t, 0, "retire disk")
+}
+
+func TestRetireAcceptsTheLossesThatANextStepNames(t *testing.T) {
+	t.Run("a target replaces the repository", func(t *testing.T) {
+		s := newOffsite(t, "directory")
+		s.backup()
+		s.run(0, stepIn(t, s.run(3, "backup A -r TARGET"), "retire"))
+		s.run(0, "backup A -r TARGET")
+	})
+	t.Run("the log is lost", func(t *testing.T) {
+		s := newOffsite(t, "directory")
+		s.run(0, "backup A -r repo")
+		require.NoError(t, os.RemoveAll("repo/log"))
+		step, _, _ := strings.Cut(stepIn(t, s.run(6, "backup A -r repo"), "retire"), ",")
+		s.run(0, step)
+		s.run(0, "backup A -r repo")
+		s.run(2, step)
+	})
+	t.Run("a target stays damaged", func(t *testing.T) {
+		s := newNightly(t, "encrypted directory", "targets: ['WRITE']")
+		s.run(0, "backup")
+		s.damage("fsz$", flipLast)
+		s.run(4, "verify -r READ")
+		s.run(0, strings.ReplaceAll(stepIn(t, s.run(2, "check"), "retire"), "'", ""))
+		s.run(0, "check")
+	})
+	for _, name := range []string{"repo", "TARGET"} {
+		t.Run("the disk of "+name+" is not mounted again", func(t *testing.T) {
+			s := newDiskSite(t, "directory", "targets: ['WRITE']")
+			path := site.Absolute(s.expand(name))
+			s.mount(path)
+			s.after(0, "backup")
+			s.swap(path, "disk", "below")
+			s.stop()
+			s.after(1, "backup")
+			s.run(0, stepIn(t, s.run(1, "check"), "retire"))
+			s.after(1, "backup")
+			s.run(0, "check")
+		})
+	}
+}
+
+func TestTheStepsOfRetireSaveTheChainsOfAFormerTarget(t *testing.T) {
+	s := newReplacedTarget(t, "directory")
+	s.targets("out")
+	refusal := s.run(3, "retire TARGET")
+	s.run(0, stepIn(t, refusal, "ship --all"))
+	s.run(0, stepIn(t, refusal, "ship --target"))
+	s.run(0, "retire TARGET")
+	require.Len(t, s.chains("out"), 4)
 }

@@ -205,9 +205,9 @@ func (h Hint) CheckLost(repo backend.Source, data, blobs string) error {
 		Keeping("nothing was written; recover can still use the backup files that are left").
 		Remedy("if a target has this history, restore the log from the target: %s\n"+
 			"if you have a copy of %s, restore it\n"+
-			"only if there is no copy, begin a new history, which no existing standby follows: rm -r %s, then back "+
+			"only if there is no copy, begin a new history, which no existing standby follows: %s, then back "+
 			"up again", again.With("--target", "TARGET"), where+"/"+history.Dir,
-			fault.Quote(where+"/"+layout.HintsDir))
+			fault.Run("retire", where, "--discard", "-r", where))
 }
 
 // ChainMagic is the magic with which the full of a chain begins.

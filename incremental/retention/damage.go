@@ -61,7 +61,8 @@ func findDamage(ctx context.Context, src backend.Source, tidy backend.Place, pas
 	}
 	if err != nil {
 		return d, fault.New(nil, "cannot determine whether the database is known to be damaged").Because(err).
-			Remedy("%s\n"+giveUp, fault.UnlessLater(err, fault.Text("make that record readable, or remove it")))
+			Remedy("%s\n"+giveUp, fault.UnlessLater(err,
+				fault.Text("make that record readable; if it is damaged, repeat the command that wrote it")))
 	}
 	for _, f := range append(found, o.KnownDamage...) {
 		if damagereport.IsOfCopy(f) {

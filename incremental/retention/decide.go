@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -137,7 +138,7 @@ func (p *prune) standbys(ctx context.Context) (all []repository.StandbyStatus, e
 		return nil, fault.New(nil, "cannot read the positions of the standbys").Because(err).
 			Keeping("nothing was removed").
 			Remedy("%s\nto prune even the increments that a standby still needs, give --ignore-standbys",
-				fault.UnlessLater(err, fault.Text("repair or remove that status file")))
+				fault.UnlessLater(err, cmp.Or(fault.NextStep(err), fault.Text("make that status readable"))))
 	}
 	for _, s := range statuses {
 		if s.IsStandby() && s.Entry != (history.Ref{}) {

@@ -220,7 +220,7 @@ func (a *assessment) assessLag(c Copy) {
 		if !slices.ContainsFunc(a.Copies, func(r Copy) bool { // else its repository lags
 			return !r.Standby && r.Where == c.follows && r.LastTID != 0 && r.LastTID <= c.LastTID
 		}) {
-			kind = triage.StandbyLag.With(fault.Stepf("%s%s", triage.StandbyLag.Next, fault.Text(c.over)))
+			kind = triage.StandbyLag.With(fault.Stepf("%s%s", triage.StandbyLag.Next, c.over))
 		}
 	}
 	if c.isCounted() {

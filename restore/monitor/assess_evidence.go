@@ -48,19 +48,19 @@ func (a *assessment) assessHealings(where string, e *examinations) {
 
 	switch n := len(e.healings); {
 	case emptied.MissingMount != "":
-		a.Add(triage.Unmounted(emptied.MissingMount, e.healingsPath), where, "%s is not mounted: since %s, its "+
+		a.Add(triage.Unmounted(emptied.MissingMount, where), where, "%s is not mounted: since %s, its "+
 			"backups go to the disk below %s", where, since, emptied.MissingMount)
 	case wasEmptied && e.isOwn:
-		a.Add(triage.EmptiedRepository(e.healingsPath), where, "%s had lost its backups or their log at %s: "+
+		a.Add(triage.EmptiedRepository, where, "%s had lost its backups or their log at %s: "+
 			"earlier recovery points may be gone", where, since)
 	case wasEmptied:
-		a.Add(triage.Emptied(e.healingsPath, emptied.MayBeUnmounted), where, "%s was empty at %s, and was filled "+
+		a.Add(triage.Emptied(emptied.MayBeUnmounted), where, "%s was empty at %s, and was filled "+
 			"again: it is a new disk, is not mounted, or has lost its backups", where, since)
 	case hasLost:
-		a.Add(triage.RepeatedDamage(e.healingsPath), where, "%s has lost backups of the chain %s that no prune "+
+		a.Add(triage.RepeatedDamage, where, "%s has lost backups of the chain %s that no prune "+
 			"has removed, and %s", where, loss.Lost, loss.WhoHasLoss())
 	case n > 1:
-		a.Add(triage.RepeatedDamage(e.healingsPath), where,
+		a.Add(triage.RepeatedDamage, where,
 			"%s has repeated damage: it was healed %d times since %s, last in %s", where, n,
 			fault.Time(e.healings[0].At.Truncate(time.Second)), e.healings[n-1].First)
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 
 	"zodbrepl/incremental/backend"
@@ -118,10 +117,7 @@ func (s Status) stepFor(f RecordedFinding) fault.Step {
 	case f.Kind == finding.DamagedData && !s.isStandby():
 		return fault.Stepf("do not restart the ZEO server: it may cut Data.fs off at the damage\n%s", step)
 	case f.Kind == finding.DamagedRepository:
-		accept := "remove the files " + string(f.Kind) + ".* from " + fault.Path(repo, "findings")
-		if filepath.IsAbs(repo) {
-			accept = "rm " + fault.Quote(filepath.Join(repo, "findings", string(f.Kind))) + ".*"
-		}
+		accept := fault.Run("retire", f.Kind, "--discard", "-r", repo)
 		return fault.Stepf("%s\nif no copy has the file, verify finds the damage until prune has removed that chain; "+
 			"to accept it until then, after each verify or audit: %s", step, accept)
 	}

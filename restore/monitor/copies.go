@@ -88,7 +88,7 @@ type Copy struct {
 	regained  filestorage.TID     // its last transaction, if that is recorded as lost and Data.fs has it again
 	updated   time.Time           // when a standby reported this
 	follows   string              // the repository that a standby follows
-	over      string              // what to do if a standby is no more
+	over      fault.Step          // what to do if a standby is no more
 	reports   string              // the fault of a standby that is current
 	newest    repository.Boundary // that it has
 	locks     hints.Locks         // that this host sets there
@@ -309,9 +309,9 @@ func (s *Status) readStandbys(ctx context.Context, place backend.Source, host st
 		}
 		c := Copy{Where: a.Host + ":" + a.Data, Standby: true, LastTID: a.LastTID, updated: a.Updated,
 			follows: place.String(), newest: a.Boundary, Complete: a.Complete, Verified: a.Verified,
-			over: fmt.Sprintf("\nif this standby no longer exists, remove standby/%s from %s", a.Node, place)}
+			over: fault.Stepf("\nif this standby no longer exists: %s", fault.Run("retire", a.Node))}
 		if a.Condition != "" && a.Condition != node.ConditionCurrent {
-			c.setProblem(a.Condition+": "+a.Message, fault.Text("run zodbrepl status on the standby"+c.over))
+			c.setProblem(a.Condition+": "+a.Message, fault.Stepf("run zodbrepl status on the standby%s", c.over))
 		} else {
 			c.reports = a.Message
 		}

@@ -15,7 +15,6 @@ import (
 type examinations struct {
 	present, intact auditstate.Record
 	healings        []auditstate.Healing
-	healingsPath    string
 	isOwn           bool // the copy is the repository
 }
 
@@ -38,7 +37,7 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 		}
 		of := auditstate.Of{Repository: backend.Dir(places[0].Local), Copy: c.Where}
 		e := &examinations{present: of.Read(ctx, auditstate.Present), intact: of.Read(ctx, auditstate.Intact),
-			healings: of.Healings(ctx, now), healingsPath: of.HealingsPath(), isOwn: i == 0}
+			healings: of.Healings(ctx, now), isOwn: i == 0}
 		c.examined = e
 		c.IsUnrecorded = e.isOwn && s.Data != "" && !s.isStandby() &&
 			auditstate.Used{Data: s.Data}.Lacks(of.Repository, !e.present.Tried.IsZero())

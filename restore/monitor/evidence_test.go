@@ -39,8 +39,8 @@ func TestEvidenceOfAFailureOrOfRepeatedDamageIsAWarning(t *testing.T) {
 			_, err := of.AddHealing(ctx, auditstate.Healing{At: at, Files: 1, First: "a.fsz"}, at)
 			require.NoError(t, err)
 		}
-		requireWarning(t, check(), "^"+where+" has repeated damage.* rm "+of.HealingsPath()+"$")
-		require.NoError(t, os.Remove(of.HealingsPath()))
+		requireWarning(t, check(), "^"+where+" has repeated damage.* ends within 30 days$")
+		require.NoError(t, os.Remove(of.Repository.Path(of.File("healed"))))
 	}
 
 	own := auditstate.Of{Repository: p.Repo, Copy: p.Repo.String()}

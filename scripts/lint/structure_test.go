@@ -108,6 +108,7 @@ func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
 func TestNoCommandParsesAnAddressAgain(t *testing.T) {
 	entries := map[string]int{
 		"database.go": 3, "diff.go": 1, "handover.go": 2, "repozo.go": 1, // options; the stored offer of a handover
+		"retire_names.go": 3,                                        // its argument, and the addresses in records
 		"config_check.go": 2, "config_usable.go": 1, "places.go": 3, // values that are checked or composed
 		"advice.go": 1, "advice_draft.go": 1, "advice_space.go": 4, "findings.go": 1, // in errors
 		"preflight.go": 1, "recover.go": 1, // names that a package returns

@@ -113,8 +113,8 @@ func (b *Bucket) warnIfUnlocked(ctx context.Context, name string) {
 	}
 	if _, err := b.Facts(ctx, lockProbeName); err == nil {
 		b.options.Log.Warn("a file was stored without object lock, because the URL has no lock=", "target", b,
-			"file", name, "next", "to lock the needed files now, remove hints/locks-* from the master's repository, "+
-				"and ship")
+			"file", name, "next", "add lock= to the URL; the master locks the needed files when its daily audit "+
+				"finds one unlocked, or when it next extends the locks")
 	}
 }
 

@@ -15,7 +15,6 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/internal/idlist"
-	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/zodb/salvage"
 )
@@ -214,9 +213,9 @@ func (c *Copier) foundMisnamed(ctx context.Context, r filestorage.Record, oid fi
 		Keeping("all transactions are backed up, and so is that file").
 		Remedy("copy that file, and upload it to the site as a new blob in place of that object\n"+
 			"then pack the database, which removes the damaged record, and check it: %s\n"+
-			"then clear the finding: rm %s.*",
+			"then clear the finding: %s",
 			fault.Run("check-fs", "-f", data, "--objects", "--blobs", absolute(c.Directory)),
-			fault.Quote(absolute(c.Repository.Path(layout.FindingsDir+"/"+string(finding.MisnamedBlob)))))
+			fault.Run("retire", finding.MisnamedBlob, "--discard"))
 	c.Found(ctx, finding.MisnamedBlob, finding.Broad, c.Repository.String(), c.Misnamed)
 }
 

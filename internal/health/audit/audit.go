@@ -57,7 +57,8 @@ type Copy struct {
 	Dir   string // its directory on this host, encrypted or not; "": it is on another one
 	IsOwn bool   // it is Site.Repository
 	Err   error  // why it cannot be opened: Place then only gives its name
-	Hint  string // the file by which alone this host knows of it; "": the settings or the command name it
+	// IsRemembered: only an earlier shipment names it, and neither the settings nor the command.
+	IsRemembered bool
 	// Policy returns its retention, or nil if that is unknown. It may be nil itself.
 	Policy func() Retains
 
@@ -121,7 +122,7 @@ type run struct {
 	unlocked   error            // why the locks are not known to hold; the round goes on
 	uncompared error            // see compareEntries; the round goes on
 	vanished   error            // see unrestored; the round goes on
-	formerHint string           // of the donor that has kept a vanished chain from being given up
+	awaited    Copy             // the donor that has kept a vanished chain from being given up
 	unnoted    error            // see noteChanges
 	written    map[string]int   // how often each file was restored
 	progress   int              // grows with each of those that may help

@@ -147,7 +147,7 @@ func (r *run) restoreChain(ctx context.Context, was auditstate.Reach, s *survey)
 		}
 		if err != nil {
 			if !heal.IsLost(err) && obstacle == nil {
-				obstacle, r.formerHint = err, c.Hint
+				obstacle, r.awaited = err, c
 			}
 			continue
 		}
@@ -253,8 +253,8 @@ func (r *run) unrestored(s *survey) error {
 		return nil
 	}
 	next := fault.Stepf("correct that, then on the master: %s", fault.Run("ship"))
-	if r.formerHint != "" {
-		next = fault.Stepf("%s\nif that target is no longer used: rm %s", next, fault.Quote(r.formerHint))
+	if r.awaited.IsRemembered {
+		next = fault.Stepf("%s\nif that target is no longer used: %s", next, fault.Run("retire", r.awaited.Place))
 	}
 	return fault.New(fault.Gap, "backups of the chain %s have vanished, and were not restored: %s",
 		s.vanished[0].Stamp, fault.Line(cmp.Or(r.obstacle, errors.New("the next turn tries")))).Remedy("%s", next)

@@ -72,8 +72,8 @@ func ReadChanges(ctx context.Context, src backend.Source) (Changes, error) {
 		return nil, nil
 	}
 	return nil, fault.New(nil, "cannot read which entries of %s have changed", src).Because(err).
-		Remedy("%s", fault.UnlessLater(err, fault.Stepf("remove %s, then on the master, with its configuration: %s",
-			fault.Path(src, changesFile), fault.Run("verify"))))
+		Remedy("%s", fault.UnlessLater(err, fault.Stepf("let this user read %s; if it is damaged, the audit "+
+			"replaces it, on the master: %s", fault.Path(src, changesFile), fault.Run("backup", "-v"))))
 }
 
 func hasFinding(ctx context.Context, src backend.Source) bool {

@@ -71,8 +71,7 @@ func (o Of) readReaches(ctx context.Context) (all []Reach, away []Away, _ error)
 			_ = o.Repository.Remove(ctx, name)
 		case !errors.Is(unread, fs.ErrNotExist): // else a later one has replaced it
 			err = fault.New(nil, "a record of the audit cannot be read: %s", fault.Line(unread)).
-				Remedy("correct that, or let the next round write it again: rm %s",
-					fault.Quote(o.Repository.Path(name)))
+				Remedy("check the owner, the permissions and the disk of %s", o.Repository.Path(name))
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Reach) int { return a.Last.Compare(b.Last.Name) })

@@ -29,6 +29,6 @@ func TestAReachThatCannotBeReadIsNotForgotten(t *testing.T) {
 		defer func() { require.NoError(t, unix.Setfsuid(0)) }()
 	}
 	_, err := of.Reaches(t.Context())
-	require.Contains(t, fault.Next(err), "rm "+record)
+	require.Contains(t, fault.Next(err), record)
 	require.FileExists(t, record)
 }

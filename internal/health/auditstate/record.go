@@ -199,9 +199,6 @@ func (o Of) Renew(ctx context.Context) {
 
 const healedExt = "healed"
 
-// HealingsPath returns the file that a person removes to end its warnings early.
-func (o Of) HealingsPath() string { return o.Repository.Path(o.File(healedExt)) }
-
 // Healings returns those of the last Window, the oldest first. Two or more are repeated damage. One that WasEmpty does
 // not expire: the audit ends it.
 func (o Of) Healings(ctx context.Context, now time.Time) (recent []Healing) {

@@ -59,8 +59,7 @@ func Forward(ctx context.Context, target backend.Place, of finding.Master, found
 			when = " at " + last.UTC().Format(time.RFC3339)
 		}
 		problem := fault.New(nil, "the master of epoch %d has recorded damage%s: see zodbrepl status there; after a "+
-			"failover and the repair, remove findings/%s.%d.* from each repository", of.Epoch, when, summary,
-			finding.Recent)
+			"failover and the repair, retire the finding %s in each repository", of.Epoch, when, summary)
 		if err := record.Add(ctx, finding.New(summary, finding.Recent, of.Data, problem)); err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ type Shown struct {
 // Show returns the holds of the copy at an address.
 func (r Record) Show(where string) (all []Shown) {
 	for _, h := range r.Holds {
-		step := h.step(where, r.prune(where))
+		step := h.step(r.prune(where))
 		all = append(all, Shown{Cause: h.Cause, Repository: where, Count: len(h.Chains), Bytes: h.Bytes(),
 			Since: h.Since(), IsOverdue: r.IsOverdue(h), Remedy: step.String(), Step: step})
 	}
@@ -67,18 +67,19 @@ func (c Cause) why() string {
 	return c.Reason
 }
 
-// step returns the ways to end a hold in the copy at an address.
-func (c Cause) step(where string, prune fault.Command) fault.Step {
+// step returns the ways to end a hold.
+func (c Cause) step(prune fault.Command) fault.Step {
 	giveUp := prune.With("--ignore-damage")
 	switch {
 	case c.Kind == Lag && c.Node != "":
 		return fault.Stepf("start zodbrepl watch on that standby; the next prune then removes them\n"+
-			"if the standby no longer exists, remove standby/%s from %s\n"+
-			"to let it continue with the newest full backup: %s", c.Node, where, prune.With("--ignore-standbys"))
+			"if the standby no longer exists: %s\n"+
+			"to let it continue with the newest full backup: %s", fault.Run("retire", c.Node),
+			prune.With("--ignore-standbys"))
 	case c.Kind == Lag:
 		return fault.Stepf("make that copy reachable; the next shipment and prune then remove them\n"+
-			"if it is no longer used, remove it from the configuration\n"+
-			"to remove them although it does not have them: %s", giveUp)
+			"if it is no longer used: %s\n"+
+			"to remove them although it does not have them: %s", fault.Run("retire", c.Subject), giveUp)
 	case c.Kind == Reader:
 		return fault.Text("wait for that command, or end it; the next prune then removes them")
 	case c.Kind == Stale:

@@ -1,4 +1,5 @@
 // Package retire takes a standby or a target out of service, by removing the records that make a site wait for it.
+// It also ends a finding that a person accepts.
 //
 //	survey := site.Survey(ctx)
 //	plan, err := survey.Target(ctx, target) // or survey.Standby

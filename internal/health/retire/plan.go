@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -12,8 +13,10 @@ import (
 type Result struct {
 	Copy      string `json:"copy"`
 	IsStandby bool   `json:"is_standby"`
-	DryRun    bool   `json:"dry_run"`
-	IsRetired bool   `json:"is_retired"`
+	// Finding is set if a finding is retired instead of a copy.
+	Finding   finding.Kind `json:"finding_kind,omitempty"`
+	DryRun    bool         `json:"dry_run"`
+	IsRetired bool         `json:"is_retired"`
 	// NeedsDiscard: the copy has, or may have, recovery points that no remaining copy has.
 	NeedsDiscard bool    `json:"needs_discard"`
 	Sole         []Chain `json:"sole_chains"`

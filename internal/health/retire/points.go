@@ -167,7 +167,8 @@ func (s stock) missingByRecord(ctx context.Context, disk auditstate.Away) (sole 
 }
 
 // retained returns the chains of the stock in which a policy selects a recovery point, or that have a name.
-func (s stock) retained(ctx context.Context, retains func([]time.Time) []bool, more []Chain) map[repository.Stamp]bool {
+func (s stock) retained(ctx context.Context, retains func([]time.Time) []bool,
+	more []Chain) map[repository.Stamp]bool {
 	type point struct{ stamp, chain repository.Stamp }
 	var points []point
 	for _, c := range more {

@@ -58,9 +58,9 @@ func (s Site) saveStep(ctx context.Context, from *Copy, sole []Chain, known stoc
 		return fault.Text("no remaining target's policy retains them, so ship --all would not send them: " + longer)
 	case expired > 0:
 		return fault.Stepf("%s\nthat leaves out %s, which no remaining target's policy retains: "+longer,
-			s.shipStep(from, takers), fault.Count(expired, "chain"))
+			s.shipStep(ctx, from, takers), fault.Count(expired, "chain"))
 	}
-	return s.shipStep(from, takers)
+	return s.shipStep(ctx, from, takers)
 }
 
 // markRetained sets IsRetained in the chains that the policy of a target retains, and reports whether any is new.
@@ -80,7 +80,7 @@ func markRetained(ctx context.Context, heir *Copy, sole []Chain, known stock) (i
 }
 
 // shipStep returns the shipment of the chains of a target to others.
-func (s Site) shipStep(from *Copy, to []*Copy) fault.Step {
+func (s Site) shipStep(ctx context.Context, from *Copy, to []*Copy) fault.Step {
 	ship := fault.Run("ship", "--all")
 	isDonor := s.IsConfigured && from.ConfiguredIn != ""
 	if !isDonor && from.Dir == "" {
@@ -99,16 +99,25 @@ func (s Site) shipStep(from *Copy, to []*Copy) fault.Step {
 	if backend.AbilitiesOf(from.Place).Has(backend.IsEncrypted) {
 		ship = ship.With("--key", "RECOVERY.KEY")
 	}
-	return fault.Stepf("to save them first: %s", ship)
+
+	step := fault.Stepf("to save them first: %s", ship)
+	for _, c := range to {
+		if _, isShippedTo := s.hint(ctx, c); !isShippedTo && !isDonor {
+			step = Lines(step, fault.Stepf("then put that target in service: %s",
+				fault.Run("ship", "--target", c.Address)))
+		}
+	}
+	return step
 }
 
 // afterTarget returns what the operator must change for a retired target.
 func (s Survey) afterTarget(c *Copy) fault.Step {
 	const otherwise = ": the next shipment there would put it back in service"
-	step := fault.Stepf("if a cron line, a unit or another host still ships to %s, remove it there"+otherwise, c.Name())
+	step := fault.Stepf("if a cron line, a unit or another host still ships to %s, remove it there"+otherwise,
+		c.Name())
 	if c.ConfiguredIn != "" {
-		step = fault.Stepf("remove %s from %s, also on the other hosts, and restart a live backup"+otherwise,
-			c.Name(), c.ConfiguredIn)
+		step = fault.Stepf("remove the entry %s from %s, also on the other hosts, and restart a live backup"+
+			otherwise, c.Name(), c.ConfiguredIn)
 	}
 
 	const follow = " gets no further backups: set its from to another copy, or stop its watch"

@@ -15,7 +15,7 @@ import (
 // Target plans the retirement of one of the Copies, with all disks that take turns at its path.
 func (s Survey) Target(ctx context.Context, c *Copy) (Plan, error) {
 	if c == s.Copies[0] {
-		return s.formerDisk(ctx)
+		return s.formerRepository(ctx)
 	}
 	p := newPlan(c.Name())
 	p.Apply = func(ctx context.Context) error { return s.forgetTarget(ctx, c) }
@@ -114,25 +114,4 @@ func (s Site) addAway(ctx context.Context, p *Plan, c *Copy, remaining stock) {
 			"recovery points may be only on "+fault.Count(count, "disk")+" that this path has had before")
 		p.Save = Lines(p.Save, fault.Stepf("mount each earlier disk at %s in turn, and repeat this command", c.Name()))
 	}
-}
-
-// formerDisk plans the retirement of the disk that is missing at the mount point of the repository.
-func (s Site) formerDisk(ctx context.Context) (Plan, error) {
-	records, point := auditstate.OfOwn(s.home()), ""
-	if s.home() != "" {
-		point = records.MissingMount(ctx)
-	}
-	if point == "" {
-		return Plan{}, fault.New(fault.Usage, "%s is the repository, not a target", s.Copies[0].Name()).
-			Keeping("nothing was retired").Remedy("to retire a target, give the repository that ships to it with -r")
-	}
-
-	p := newPlan("the disk that was mounted at " + point)
-	p.IsUnknown = true
-	p.NeedsDiscard = true
-	p.Save = fault.Stepf("to keep using that disk, mount %s", point)
-	p.Apply = func(ctx context.Context) error {
-		return records.EndHealings(ctx, func(h auditstate.Healing) bool { return h.MissingMount != "" })
-	}
-	return p, nil
 }

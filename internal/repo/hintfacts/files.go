@@ -28,6 +28,9 @@ func ListedFile(place string) string {
 	return "hints/listed-" + history.HashOf([]byte(place)).String()[:16]
 }
 
+// UndrainedMark returns the empty file which says that the promotion of a Data.fs may have left transactions.
+func UndrainedMark(data string) string { return data + ".zodbrepl-undrained" }
+
 // ForgetTarget removes the hints about the target with that name. The one that has its address goes last.
 func ForgetTarget(ctx context.Context, repo backend.Dir, name string) error {
 	hint := hints.TargetPrefix + ID(name)

@@ -49,7 +49,7 @@ func Obstacle(src backend.Source, statuses []repository.StandbyStatus, problems 
 	for _, a := range statuses {
 		if a.IsStandby() && !a.ReadsPatches && !isMaster(a) {
 			return fmt.Sprintf("the standby %s:%s runs an earlier release: upgrade it, or if it no longer exists, "+
-				"remove standby/%s from %s", a.Host, a.Data, a.Node, src)
+				"retire it (node %s)", a.Host, a.Data, a.Node)
 		}
 	}
 	return ""

@@ -3,6 +3,7 @@ package sitetest
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -89,9 +90,12 @@ var (
 	// firstStep matches the alternatives of the first next step, from check or from an error.
 	firstStep = regexp.MustCompile(`(?m)^ *next: .*(\n +.*)*`)
 	// A command has options, paths, URLs, placeholders and numbers. Any other word is prose.
-	command = regexp.MustCompile(`\b(zodbrepl [a-z-]+|rm|mv)( ('[^']*'|main\b|(s3:|[-/A-Z\d])[^\s,;:)]*))*`)
+	command = regexp.MustCompile(`\b(zodbrepl [a-z-]+|mv)( ('[^']*'|main\b|(s3:|[-/A-Z\d])[^\s,;:)]*))*`)
 	// inapplicable matches an alternative that only shows something, or whose condition never holds here.
-	inapplicable = regexp.MustCompile(`zodbrepl (inspect|list|log) |only on a new standby|if no copy has|is a copy of`)
+	inapplicable = regexp.MustCompile(`zodbrepl (inspect|list|log) |only on a new standby|if no copy has|` +
+		`is a copy of|no longer (exists|used):`)
+	// lapses matches the step of a warning that ends by itself, which may take 30 days.
+	lapses = regexp.MustCompile(`this warning ends .*30 days|the next daily audit ends this warning`)
 	// sequel matches a line that is no alternative, but follows each of them.
 	sequel      = regexp.MustCompile(`^ *(next: +)?(after the repair|then|afterwards)\b`)
 	placeholder = regexp.MustCompile(`^[A-Z][A-Z.-]+$`)
@@ -113,6 +117,9 @@ func (s *site) typeStep(host, printed string) (failure string) {
 		if inapplicable.MatchString(line) || isDone && !sequel.MatchString(line) || s.isFutile(line) {
 			continue
 		}
+		if lapses.MatchString(line) {
+			s.endWarnings(host)
+		}
 		commands := command.FindAllString(line, -1)
 		isDone = s.useConsole(line, printed) || isDone || commands != nil
 		for _, c := range commands {
@@ -125,6 +132,16 @@ func (s *site) typeStep(host, printed string) (failure string) {
 		}
 	}
 	return ""
+}
+
+// endWarnings does what a script for release 1.0 does instead of waiting: it removes the records of the healings.
+func (s *site) endWarnings(host string) {
+	records, err := filepath.Glob(s.path(host + repository + "hints/*.healed"))
+	s.must(err)
+	for _, record := range records {
+		s.note("a script removes %s", record)
+		s.remove(host + repository + "hints/" + filepath.Base(record))
+	}
 }
 
 // isFutile reports whether an alternative does not apply because the operator gives up an expired base.
@@ -195,7 +212,7 @@ func (s *site) useConsole(step, problem string) (isDone bool) {
 	return isDone
 }
 
-// shell removes or renames files of the site.
+// shell renames files of the site.
 func (s *site) shell(words []string) {
 	s.note("the operator types: %s", strings.Join(words, " "))
 	var names []string
@@ -204,11 +221,7 @@ func (s *site) shell(words []string) {
 			names = append(names, strings.Replace(name, s.mountPoint, directory, 1))
 		}
 	}
-	if words[0] == "rm" {
-		for _, name := range names {
-			s.remove(name)
-		}
-	} else if len(names) == 2 {
+	if len(names) == 2 {
 		s.must(os.Rename(s.path(names[0]), s.path(names[1])))
 	}
 }

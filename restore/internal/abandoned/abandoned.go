@@ -25,15 +25,13 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )
 
-// markExt makes the name of the mark, an empty file, from that of Data.fs.
-const markExt = ".zodbrepl-undrained"
-
 // Suspect records durably that the promotion of a Data.fs may leave transactions in the repository.
-func Suspect(data string) error { return durable.WriteFile(data+markExt, data, nil) }
+func Suspect(data string) error { return durable.WriteFile(hintfacts.UndrainedMark(data), data, nil) }
 
 // Result is the outcome of Examine. The zero value changes nothing.
 type Result struct {
@@ -46,7 +44,7 @@ type Result struct {
 // Examine compares a repository with the last promotion of the Data.fs at the absolute path data. It reads nothing
 // there without a mark, and changes nothing. The caller reports a log that cannot be read.
 func Examine(ctx context.Context, data string, st node.State, src backend.Source) (Result, error) {
-	if _, err := os.Lstat(data + markExt); errors.Is(err, fs.ErrNotExist) || st.Role != node.Promoted {
+	if _, err := os.Lstat(hintfacts.UndrainedMark(data)); errors.Is(err, fs.ErrNotExist) || st.Role != node.Promoted {
 		return Result{}, nil
 	}
 	promoted, log := st.Zeros[len(st.Zeros)-1], repository.ReadLog(src)
@@ -70,9 +68,8 @@ func Examine(ctx context.Context, data string, st node.State, src backend.Source
 			s.last, node.TimeText(s.last), src, where).
 			Remedy("they cannot be applied any more; to save them in a file, run zodbrepl rejoin on the old master, "+
 				"or see \"Transactions left in the repository\" "+
-				"in failover.md\nthis loss stays an alert until you acknowledge it: rm -f %s %s.*",
-				fault.Quote(data+markExt),
-				fault.Quote(data+".zodbrepl-findings/"+string(finding.AbandonedTransactions)))))
+				"in failover.md\nthis loss stays an alert until you acknowledge it: %s",
+				fault.Run("retire", finding.AbandonedTransactions, "--discard"))))
 	}
 	return res, nil
 }
@@ -85,7 +82,7 @@ func (r Result) Keep(ctx context.Context, log *slog.Logger) {
 		err = finding.Open(ctx, r.data, nil).Add(ctx, *r.Finding)
 	}
 	if err == nil && (r.Finding != nil || r.isClosed) {
-		err = durable.Remove(r.data + markExt)
+		err = durable.Remove(hintfacts.UndrainedMark(r.data))
 	}
 	if err != nil {
 		log.Info("cannot record what the promotion has left in the repository", "data", r.data, "err", err)

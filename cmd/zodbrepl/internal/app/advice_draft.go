@@ -130,6 +130,7 @@ func (d *draft) fill(k site.Known, s, implied site.Settings) {
 			setting = "from"
 		}
 		switch {
+		case o.name == "": // an argument
 		case setting == "" && slices.Contains(named, o.address):
 			values = []site.Address{spelledIn(k, o.address)}
 		case setting == "copies" && !d.Use.Has(site.Follows): // only the operator knows which one to follow

@@ -190,9 +190,7 @@ func OpenSite(db site.Database, repo backend.Dir, targets []site.Address, to tra
 		others, areRemembered := db.OtherTargets(ctx, repo, targets)
 		for _, where := range others {
 			c := openCopy(where, to)
-			if areRemembered {
-				c.Hint = hints.FileOfTarget(ctx, repo, where.String())
-			}
+			c.IsRemembered = areRemembered
 			if c.Place != nil {
 				copies = append(copies, c)
 			}
