@@ -170,7 +170,7 @@ func printSole(w io.Writer, r retire.Result) {
 	plain.Fprintf(w, "only %s has these recovery points%s:\n", r.Copy, more)
 
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(t, "CHAIN\tFROM\tTO\tANOTHER TARGET WOULD RETAIN IT")
+	fmt.Fprintln(t, "CHAIN\tFROM\tTO\tSHIP --ALL SAVES IT")
 	for _, c := range r.Sole {
 		last, isRetained := "unknown", "no"
 		if !c.Last.IsZero() {

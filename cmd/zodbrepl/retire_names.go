@@ -138,8 +138,9 @@ func askDirectory(ctx context.Context, dir backend.Dir, read func() []site.Addre
 
 func (o *retireOptions) openCopy(ctx context.Context, aliases []site.Address, log *slog.Logger) *retire.Copy {
 	where := aliases[0]
+	ship, _ := app.Resolve[*shipOptions](shipCommand(), &o.Common) // ship reports an invalid setting
 	c := &retire.Copy{Address: site.Absolute(where.String()), Dir: where.Local(),
-		Retains: auditPolicy(&o.Common)(where)}
+		Retains: olderChains{shipOptions: ship}.policyOf(where)}
 	c.Place, c.Err = o.OpenBriefly(ctx, where, nil, log)
 
 	env, _ := app.EnvironmentDatabase()

@@ -64,7 +64,7 @@ func TestRetireShowsWhatOnlyATargetHas(t *testing.T) {
 	require.Contains(t, s.run(2, "retire repo"), "is the repository")
 
 	s.targets("'WRITE', 'file://" + site.Absolute("new") + "?keep-last=2'")
-	require.Contains(t, s.run(3, "retire TARGET"), "no remaining target's policy retains them")
+	require.Contains(t, s.run(3, "retire TARGET"), "no remaining target retains them")
 	s.targets("'WRITE', 'file://" + site.Absolute("new") + "?keep-last=3'")
 	require.Contains(t, s.run(3, "retire TARGET"), "that leaves out 1 chain")
 	require.Equal(t, before, filesBelow(t, "repo"))
@@ -291,4 +291,20 @@ func TestTheStepsOfRetireSaveTheChainsOfAFormerTarget(t *testing.T) {
 	s.run(0, stepIn(t, refusal, "ship --target"))
 	s.run(0, "retire TARGET")
 	require.Len(t, s.chains("out"), 4)
+}
+
+func TestRetireSuggestsOnlyAShipmentThatSavesTheChains(t *testing.T) {
+	for _, kind := range testkit.Size([]string{"directory"}, []string{"directory", "encrypted bucket", "sftp"}) {
+		t.Run(kind, func(t *testing.T) {
+			s := newReplacedTarget(t, kind)
+			s.configure("keep-last: 1\ntargets: ['WRITE', new]") // without prune-targets, a target retains all
+			step := stepIn(t, s.run(3, "retire TARGET"), "ship")
+			s.run(0, strings.Replace(step, "RECOVERY.KEY", "keys/recovery.key", 1))
+			require.False(t, s.retirement("TARGET").NeedsDiscard)
+			s.run(0, "verify -r new")
+
+			s.run(0, "prune -r new --keep-last 1")
+			require.Contains(t, s.run(3, "retire TARGET"), "no remaining target retains them")
+		})
+	}
 }

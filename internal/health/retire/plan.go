@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -32,8 +33,10 @@ type Chain struct {
 	// First and Last are the times of the first and last of those backups. Last is zero if the copy was not read.
 	First time.Time `json:"first_time"`
 	Last  time.Time `json:"last_time,omitzero"`
-	// IsRetained: the policy of a remaining target retains the chain.
+	// IsRetained: the chain was read, and a remaining target retains it and has not pruned it.
 	IsRetained bool `json:"is_retained"`
+
+	entry *history.Record // of the last backup; nil: it has none, or was not read
 }
 
 // Plan is a retirement that has not been made yet.

@@ -1,12 +1,10 @@
 package retire
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
@@ -140,7 +138,7 @@ func (s stock) missing(ctx context.Context, of *catalog.Catalog) (sole []Chain, 
 			})
 		if first < len(chain.Increments) {
 			sole = append(sole, Chain{Chain: chain.Stamp, First: chain.Increments[first].Stamp.Time(),
-				Last: chain.Last().Stamp.Time()})
+				Last: chain.Last().Stamp.Time(), entry: chain.Last().Entry})
 		}
 	}
 	return sole, ctx.Err()
@@ -164,39 +162,4 @@ func (s stock) missingByRecord(ctx context.Context, disk auditstate.Away) (sole 
 		isKnown = isKnown || ok && s.hasEntry(ctx, last.Data.Chain, last.Ref())
 	}
 	return sole, isKnown
-}
-
-// retained returns the chains of the stock in which a policy selects a recovery point, or that have a name.
-func (s stock) retained(ctx context.Context, retains func([]time.Time) []bool,
-	more []Chain) map[repository.Stamp]bool {
-	type point struct{ stamp, chain repository.Stamp }
-	var points []point
-	for _, c := range more {
-		points = append(points, point{c.Chain, c.Chain})
-	}
-	kept := map[repository.Stamp]bool{}
-	for _, c := range s {
-		var chain repository.Stamp
-		for _, f := range c.Repo.Files() {
-			if f.Kind == history.Full {
-				chain = f.Stamp
-			}
-			points = append(points, point{f.Stamp, chain})
-		}
-		names, _ := repository.ReadNames(ctx, c.Source()) // without them, fewer chains count as retained
-		for _, name := range names {
-			kept[name.Chain] = true
-		}
-	}
-	slices.SortStableFunc(points, func(a, b point) int { return cmp.Compare(b.stamp, a.stamp) })
-	points = slices.CompactFunc(points, func(a, b point) bool { return a.stamp == b.stamp })
-
-	times := make([]time.Time, len(points))
-	for i, p := range points {
-		times[i] = p.stamp.Time()
-	}
-	for i, isSelected := range retains(times) {
-		kept[points[i].chain] = kept[points[i].chain] || isSelected
-	}
-	return kept
 }

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/health/holds"
+	"zodbrepl/internal/repo/backfill"
 	"zodbrepl/internal/repo/hintfacts"
 )
 
@@ -24,8 +25,8 @@ type Copy struct {
 
 	// ConfiguredIn describes the setting that has it as a target; "": none has.
 	ConfiguredIn string
-	// Retains is its retention policy, as retention.Keep.Retains; nil: it has none.
-	Retains func(points []time.Time) []bool
+	// Retains is the policy by which ship --all sends it older chains.
+	Retains backfill.Policy
 }
 
 // Name returns the name of the copy in messages.

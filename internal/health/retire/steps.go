@@ -6,7 +6,10 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/backfill"
 	"zodbrepl/internal/repo/catalog"
 )
 
@@ -43,11 +46,12 @@ func (s Site) saveStep(ctx context.Context, from *Copy, sole []Chain, known stoc
 	var expired int
 	for _, c := range sole {
 		wereRead = wereRead || !c.Last.IsZero()
-		if !c.IsRetained {
+		if !c.IsRetained && !c.Last.IsZero() {
 			expired++
 		}
 	}
-	const longer = "give a target a longer policy, such as ?keep-last=-1 in its URL, and repeat this command"
+	const longer = "add a target with a longer policy, such as ?keep-last=-1 in its URL, or give that policy to one " +
+		"that has not pruned them; then repeat this command"
 	switch {
 	case !wereRead:
 		return fault.Step{}
@@ -55,23 +59,26 @@ func (s Site) saveStep(ctx context.Context, from *Copy, sole []Chain, known stoc
 		return fault.Text("no other target remains: to save them, add one to the configuration or give it with " +
 			"--target, and repeat this command, which then shows the ship --all")
 	case len(takers) == 0:
-		return fault.Text("no remaining target's policy retains them, so ship --all would not send them: " + longer)
+		return fault.Text("no remaining target retains them, so ship --all would not send them: " + longer)
 	case expired > 0:
-		return fault.Stepf("%s\nthat leaves out %s, which no remaining target's policy retains: "+longer,
+		return fault.Stepf("%s\nthat leaves out %s, which no remaining target retains: "+longer,
 			s.shipStep(ctx, from, takers), fault.Count(expired, "chain"))
 	}
 	return s.shipStep(ctx, from, takers)
 }
 
-// markRetained sets IsRetained in the chains that the policy of a target retains, and reports whether any is new.
+// markRetained sets IsRetained in the chains that a target would take, and reports whether any is new.
 func markRetained(ctx context.Context, heir *Copy, sole []Chain, known stock) (isAnyNew bool) {
-	retains := func(Chain) bool { return true }
-	if heir.Retains != nil {
-		kept := known.retained(ctx, heir.Retains, sole)
-		retains = func(c Chain) bool { return kept[c.Chain] }
+	retained, unknown := backfill.Retained(ctx, known, heir.Retains) // ship --all reports the error
+	var log history.Listing
+	if heir.Err == nil {
+		log, _ = repository.ReadLog(heir.Place).Listing(ctx) // likewise
 	}
+
 	for i, c := range sole {
-		if !c.IsRetained && retains(c) {
+		isSelected := retained[c.Chain] || unknown != nil
+		isPruned := c.entry != nil && log.Removed(c.entry.Name)
+		if isSelected && !isPruned && !c.IsRetained && !c.Last.IsZero() {
 			sole[i].IsRetained = true
 			isAnyNew = true
 		}
