@@ -312,20 +312,22 @@ func (n need) isSealed() bool {
 }
 
 func (s *site) stores() []string {
-	if s.Small {
+	if s.Small || s.retired == bucket {
 		return []string{s.master + repository, directory}
 	}
 	return []string{s.master + repository, directory, bucket}
 }
 
 func (s *site) copies() []string {
-	if s.Small {
+	if s.Small || s.retired == s.standby {
 		return append(s.stores(), s.master+live)
 	}
 	return append(s.stores(), s.master+live, s.standby+live)
 }
 
-func (s *site) isUp(host string) bool { return host != s.down && (!s.Small || host == s.master) }
+func (s *site) isUp(host string) bool {
+	return host != s.down && host != s.retired && (!s.Small || host == s.master)
+}
 
 // needs returns the files of the copies, in an order that a seed can rely on.
 func (s *site) needs(copies ...string) (all []need) {

@@ -16,7 +16,7 @@ type ordinary struct {
 	live func(history)
 }
 
-var ordinaries = []ordinary{
+var ordinaries = append([]ordinary{
 	{"old backups are deleted in the repository", func(h history) { h.deleteOld(h.master + repository) }},
 	{"old backups are deleted in a target", func(h history) { h.deleteOld(pick(h, directory, bucket)) }},
 	{"old backups are deleted in all copies", history.deleteOldEverywhere},
@@ -34,7 +34,7 @@ var ordinaries = []ordinary{
 	{"the repository is pruned during verify", func(h history) { h.pruneDuringVerify(h.master + repository) }},
 	{"a target is pruned during verify", func(h history) { h.pruneDuringVerify(pick(h, directory, bucket)) }},
 	{"other jobs run during the audit", history.workDuringAudit},
-}
+}, plannedChanges...)
 
 // Ordinary has a subtest for each ordinary event on a site of five weeks, if the name is wanted. The seed
 // determines the details.

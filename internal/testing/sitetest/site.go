@@ -80,6 +80,7 @@ storages:
 type site struct {
 	Product
 	model
+	plan
 	t          *testing.T
 	root       string
 	store      *s3test.Memory
@@ -163,11 +164,7 @@ func (s *site) install() {
 	s.must(err)
 	s.configure()
 	for _, host := range []string{s.master, s.standby} {
-		s.write(host+live+"blobs/.layout", "lawn")
-		s.must(os.Chmod(s.path(host+live+"blobs"), 0o755)) // so a standby's blobs are no hard links
-		for _, dir := range []string{host + repository, host + "/scratch", directory} {
-			s.must(os.MkdirAll(s.path(dir), 0o750))
-		}
+		s.makeDirectories(host)
 	}
 	s.write(s.master+live+"Data.fs", s.db.bytes())
 	if s.Patches.any() {
@@ -178,10 +175,21 @@ func (s *site) install() {
 	s.pass(time.Minute)
 }
 
+func (s *site) makeDirectories(host string) {
+	s.write(host+live+"blobs/.layout", "lawn")
+	s.must(os.Chmod(s.path(host+live+"blobs"), 0o755)) // so a standby's blobs are no hard links
+	for _, dir := range []string{host + repository, host + "/scratch", directory} {
+		s.must(os.MkdirAll(s.path(dir), 0o750))
+	}
+}
+
 // configure writes the configuration of both hosts.
 func (s *site) configure() {
 	text := fmt.Sprintf(configuration, keepWithin/day, fullEvery/day, s.path(directory), s.target(directory))
-	if !s.Small {
+	if s.outgoing != "" {
+		text += "      - " + s.outgoing + "\n"
+	}
+	if slices.Contains(s.stores(), bucket) {
 		text += "      - " + s.target(bucket) + "\n"
 	}
 	for _, host := range []string{s.master, s.standby} {
@@ -209,7 +217,10 @@ func (s *site) target(where string) string {
 
 // keeps returns how long the policy of a copy retains a recovery point.
 func (s *site) keeps(where string) time.Duration {
-	if where == s.longer {
+	switch where {
+	case s.shortened:
+		return 0
+	case s.longer:
 		return keepLonger
 	}
 	return keepWithin
