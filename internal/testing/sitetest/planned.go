@@ -107,6 +107,7 @@ func (h history) removeAndAddTarget() {
 	}
 	h.shipHistory(bucket, h.readableHistory())
 	h.requireNoAlarm("the addition of a target")
+	h.work(true)
 }
 
 func (s *site) destroyBucket() {
@@ -283,6 +284,7 @@ func (h history) removeConfidential() {
 	h.scan()
 	h.change("backup", "--full")
 	h.pass(time.Minute)
+	maps.DeleteFunc(h.retained, func(_ string, until time.Time) bool { return until != forEver }) // given up
 	for _, where := range h.stores() {
 		h.pruneToNewest(where)
 	}
