@@ -67,7 +67,8 @@ func (m move) try(t *testing.T, kind string) {
 	s.run(0, follow)
 	old := s.copyToNewServer(m)
 
-	for _, refusal := range []string{s.run(3, "backup NEW"), s.run(2, "check --preflight NEW"), s.run(2, "check NEW")} {
+	refusals := []string{s.run(3, "backup NEW"), s.run(2, "check --preflight NEW"), s.run(2, "check NEW")}
+	for _, refusal := range refusals {
 		require.Regexp(t, "has moved here.*backup --adopt --target ", refusal)
 		require.NotRegexp(t, " --take-over| --anew", refusal)
 	}

@@ -233,7 +233,8 @@ func (s *site) pruneToNewest(where string) {
 }
 
 func (s *site) isOnlyIn(where, payload string) bool {
-	return !slices.ContainsFunc(s.filesWith(payload), func(path string) bool { return !strings.HasPrefix(path, where) })
+	isElsewhere := func(path string) bool { return !strings.HasPrefix(path, where) }
+	return !slices.ContainsFunc(s.filesWith(payload), isElsewhere)
 }
 
 func (s *site) filesWith(payload string) (paths []string) {
