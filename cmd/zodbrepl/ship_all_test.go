@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
@@ -398,4 +399,46 @@ func TestShipAllSendsTheChainsOfRepozo(t *testing.T) {
 		require.Contains(t, s.run(0, "ship --all"), "may have pruned")
 		require.Equal(t, "F", s.shape("READ"))
 	}, testkit.Size([]string{"directory"}, []string{"directory", "encrypted bucket"})...)
+}
+
+func TestShipAllLeavesOutTheBranchThatASnapshotHasUndone(t *testing.T) {
+	s := newMoving(newOffsite(t, "directory"))
+	s.grow("Fd")
+	snapshot := t.TempDir()
+	require.NoError(t, os.CopyFS(snapshot, os.DirFS(".")))
+	s.grow("FdFd")
+	for _, dir := range []string{"a", "repo"} {
+		require.NoError(t, os.RemoveAll(dir))
+		require.NoError(t, os.Rename(filepath.Join(snapshot, dir), dir))
+	}
+	s.configure("node-name: a")
+	s.grow("dddF")
+	s.use("WRITE")
+	s.run(0, "ship")
+
+	s.use("WRITE", "OLD")
+	require.Empty(t, s.run(0, "ship --all --target WRITE"))
+	s.requireSound("READ", "FddddF")
+}
+
+func TestShipAllSendsLongChainsOfEpochsThatTheTargetNeverHad(t *testing.T) {
+	testkit.Long(t, "it needs two failovers")
+	defer func(usual int) { catalog.Recent = usual }(catalog.Recent)
+	catalog.Recent = 1
+	s := newMoving(newOffsite(t, "directory"))
+	s.grow("FFdddFdd")
+	s.failOver()
+	s.grow("dFddd")
+	s.failOver()
+	s.grow("F")
+	s.run(0, "prune -r repo --keep-last 1")
+	s.use("OLD", "file://WRITE?keep-last=10")
+	s.run(0, "ship")
+	for _, name := range s.stored("/log/0000[12]-") {
+		require.NoError(t, os.Remove(name))
+	}
+
+	require.Empty(t, s.run(0, "ship --all"))
+	s.requireSound("READ", "FdddFdddFdddF")
+	s.requireQuiet()
 }
