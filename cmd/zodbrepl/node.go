@@ -152,7 +152,7 @@ func (o observed) noteNewCopies(ctx context.Context, s monitor.Status, l monitor
 func (o observed) policiesOf(where site.Address) coverage.Policies {
 	ship, _ := app.Resolve[*shipOptions](shipCommand(), &o.Common) // ship reports an invalid setting
 	return coverage.Policies{OfPrune: coverage.Retains(auditPolicy(&o.Common)(where)),
-		OfShip: coverage.Retains(olderChains{shipOptions: ship}.policyOf(where))}
+		OfShip: coverage.Retains(ship.policyOf(where))}
 }
 
 // readStatus asks each place for a short time only.

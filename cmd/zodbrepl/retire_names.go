@@ -140,7 +140,7 @@ func (o *retireOptions) openCopy(ctx context.Context, aliases []site.Address, lo
 	where := aliases[0]
 	ship, _ := app.Resolve[*shipOptions](shipCommand(), &o.Common) // ship reports an invalid setting
 	c := &retire.Copy{Address: site.Absolute(where.String()), Dir: where.Local(),
-		Retains: olderChains{shipOptions: ship}.policyOf(where)}
+		Retains: ship.policyOf(where)}
 	c.Place, c.Err = o.OpenBriefly(ctx, where, nil, log)
 
 	env, _ := app.EnvironmentDatabase()

@@ -308,3 +308,17 @@ func TestRetireSuggestsOnlyAShipmentThatSavesTheChains(t *testing.T) {
 		})
 	}
 }
+
+func TestRetiringTheLastTargetEndsTheAlarmOfStoppedShipments(t *testing.T) {
+	s := newReplacedTarget(t, "directory")
+	metrics := func() string {
+		s.run(0, "check --textfile out/metrics")
+		return string(s.read("out/metrics"))
+	}
+	const lastShipment = `zodbrepl_success_timestamp_seconds\{.*"ship"`
+	s.targets("")
+	s.run(0, "retire new")
+	require.Regexp(t, lastShipment, metrics())
+	s.run(0, "retire TARGET --discard")
+	require.NotRegexp(t, lastShipment, metrics())
+}

@@ -31,7 +31,7 @@ type olderChains struct {
 }
 
 // policyOf returns what a target retains. Without prune-targets, the keep settings are only those of the repository.
-func (o olderChains) policyOf(target site.Address) backfill.Policy {
+func (o *shipOptions) policyOf(target site.Address) backfill.Policy {
 	for _, where := range []site.Address{target, target.Among(o.DB.Configured.Targets...)} {
 		if keep, _ := transport.KeepOf(where.String()); keep != (retention.Keep{}) { // the URL was checked
 			return keep.Retains

@@ -38,6 +38,11 @@ func ForgetTarget(ctx context.Context, repo backend.Dir, name string) error {
 	if BridgeTarget(hints.Read(ctx, repo, BridgeHint)) == name {
 		files = append(files, "hints/"+BridgeHint)
 	}
+	isLast := len(hints.Targets(ctx, repo)) == 1 && hints.Read(ctx, repo, hint).Exclusive != ""
+	if isLast { // the age of the last shipment would become an alarm
+		shipments := "hints/" + string(hints.Shipments)
+		files = append(files, shipments+".done", shipments+".ended")
+	}
 	if err := repo.Remove(ctx, files...); err != nil {
 		return err
 	}
