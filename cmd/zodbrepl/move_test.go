@@ -210,7 +210,7 @@ func TestInitOnANewServerNamesAdopt(t *testing.T) {
 func TestAPromotedMasterDoesNotMissTheTargetThatItHasFollowed(t *testing.T) {
 	s := newMovingSite(t, "directory", move{isPromoted: true})
 	s.words["OTHER"] = t.TempDir()
-	s.configure("node-name: a\nfrom: OTHER\ntargets: [OTHER]")
+	s.configure("node-name: a\ntargets: [OTHER]")
 	s.run(0, "ship --all")
 	s.run(0, "retire TARGET")
 	require.NoError(t, os.RemoveAll(s.dir))

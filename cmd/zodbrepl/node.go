@@ -179,8 +179,7 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 	if err != nil && !o.offline {
 		return s, err
 	}
-	isObsolete := st.Role == node.Promoted && len(status.Places) > 0 && o.DB.HasReplaced(from)
-	if from.Name != "" && !o.offline && !isObsolete {
+	if from.Name != "" && !o.offline {
 		if st.Role != node.Standby {
 			from = from.Among(o.DB.Targets...) // a master may no longer have the key with which it followed
 		}

@@ -15,6 +15,8 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/retire"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/node"
+	"zodbrepl/transport"
 )
 
 func retireCommand() *app.Command {
@@ -116,7 +118,7 @@ func runRetire(ctx context.Context, d retiring, out *ui.Console) error {
 	p.DryRun = o.DryRun
 	p.IsRetired = !isRefused && !o.DryRun
 	if p.IsRetired {
-		if err := p.Apply(ctx); err != nil {
+		if err := d.apply(ctx, p); err != nil {
 			return fault.New(nil, "cannot retire %s", p.Copy).Because(err)
 		}
 	}
@@ -133,6 +135,24 @@ func runRetire(ctx context.Context, d retiring, out *ui.Console) error {
 		risk = "may have recovery points that no other copy has"
 	}
 	return fault.New(fault.Refused, "%s %s", p.Copy, risk).Keeping("nothing was retired").Remedy("%s", next)
+}
+
+// apply carries out a plan. A promoted node then forgets that it has followed a retired target, or check would go on
+// reading that target. After a crash between the two steps, the state still makes the name known.
+func (d retiring) apply(ctx context.Context, p retire.Plan) error {
+	if err := p.Apply(ctx); err != nil {
+		return err
+	}
+	if d.Data == "" || len(d.targets) == 0 || d.targets[0] == d.Copies[0] {
+		return nil
+	}
+	st, _, err := node.ReadState(d.Data)
+	wasFollowed := slices.Contains(d.targets[0].Names, transport.TargetName(st.Source))
+	if err != nil || st.Role != node.Promoted || !wasFollowed {
+		return err
+	}
+	st.Source = ""
+	return st.Write(d.Data)
 }
 
 func printRetire(w io.Writer, r retire.Result, isRefused bool) {

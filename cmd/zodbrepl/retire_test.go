@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -312,8 +313,8 @@ func TestRetireSuggestsOnlyAShipmentThatSavesTheChains(t *testing.T) {
 func TestRetiringTheLastTargetEndsTheAlarmOfStoppedShipments(t *testing.T) {
 	s := newReplacedTarget(t, "directory")
 	metrics := func() string {
-		s.run(0, "check --textfile out/metrics")
-		return string(s.read("out/metrics"))
+		s.run(0, "check --textfile out/site.prom")
+		return string(s.read("out/site.prom"))
 	}
 	const lastShipment = `zodbrepl_success_timestamp_seconds\{.*"ship"`
 	s.targets("")
@@ -321,4 +322,21 @@ func TestRetiringTheLastTargetEndsTheAlarmOfStoppedShipments(t *testing.T) {
 	require.Regexp(t, lastShipment, metrics())
 	s.run(0, "retire TARGET --discard")
 	require.NotRegexp(t, lastShipment, metrics())
+}
+
+func TestATargetThatIsConfiguredAgainToSaveItsChainsIsNotPruned(t *testing.T) {
+	s := newReplacedTarget(t, "encrypted directory")
+	heir := "'file://" + site.Absolute("new") + "?keep-last=-1'"
+	s.targets(heir)
+	advised := regexp.MustCompile(`add '(\S+)' to the targets`).FindStringSubmatch(s.run(3, "retire TARGET"))
+	s.configure("keep-last: 1\nprune-targets: true\ntargets: [" + heir + ", '" + advised[1] + "']")
+	s.nights(1, 1, "backup")
+	require.Len(t, s.chains(s.dir), 4)
+}
+
+func TestRetireNamesACopyOutsideTheConfigurationOnWhichItRelies(t *testing.T) {
+	s := newReplacedTarget(t, "directory")
+	s.run(0, "ship --all")
+	s.targets("'WRITE'")
+	require.Contains(t, s.run(0, "retire TARGET"), "new counts as a copy, although it is not in the configuration")
 }

@@ -191,7 +191,7 @@ func (o olderChains) reportUnsent(target site.Address, unsent []backfill.Unsent)
 		case errors.Is(err, backend.ErrSealed):
 			err = err.Remedy("run the command again with --key and the path of recovery.key")
 		case fault.Next(err) == "" && fault.IsDamage(err):
-			err = err.Remedy("if another copy has the file, add it to targets, and run the command again")
+			err = err.Remedy("if another directory has that chain intact, ship from there with -r and --all")
 		}
 		if u.IsFault() {
 			faults = errors.Join(faults, err)

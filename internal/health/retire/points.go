@@ -44,6 +44,20 @@ func (s Site) remaining(ctx context.Context, without *Copy) (all stock, problems
 	return all, problems
 }
 
+// unconfigured returns a line for each target in a stock that only another job may still use.
+func (s Site) unconfigured(in stock) (lines []string) {
+	for _, c := range s.Copies[1:] {
+		counts := func(found *catalog.Catalog) bool {
+			return len(found.Chains) > 0 && found.Source().String() == c.Place.String()
+		}
+		if s.IsConfigured && c.ConfiguredIn == "" && c.Err == nil && slices.ContainsFunc(in, counts) {
+			lines = append(lines, c.Name()+" counts as a copy, although it is not in the configuration: "+
+				"retire it too before you erase it")
+		}
+	}
+	return lines
+}
+
 // reliable returns the catalog of a copy that is in service, and is not known to be damaged.
 func (s Site) reliable(ctx context.Context, c *Copy) (*catalog.Catalog, error) {
 	found, err := readCatalog(ctx, c)

@@ -121,7 +121,8 @@ func (s Survey) Standby(ctx context.Context, name string) (Plan, error) {
 
 	p.Afterwards = fault.Text("if that host still runs, stop and disable zodbrepl watch there, and remove the " +
 		"database from its configuration: a standby that reports again is back in service")
-	if last.in != s.Copies[0] {
+	isOtherFollower := func(r report) bool { return r.in == last.in && r.IsStandby() && r.name() != last.name() }
+	if last.in != s.Copies[0] && !slices.ContainsFunc(s.reports, isOtherFollower) {
 		p.Afterwards = Lines(p.Afterwards, fault.Stepf("if the target that it followed goes with it: %s",
 			fault.Run("retire", last.in.Name())))
 	}

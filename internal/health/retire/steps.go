@@ -91,8 +91,8 @@ func (s Site) shipStep(ctx context.Context, from *Copy, to []*Copy) fault.Step {
 	ship := fault.Run("ship", "--all")
 	isDonor := s.IsConfigured && from.ConfiguredIn != ""
 	if !isDonor && from.Dir == "" {
-		return fault.Stepf("to save them, add %s to the targets in the configuration, and repeat this command "+
-			"without -r; it then shows the ship --all", from.Address)
+		return fault.Stepf("to save them, add %s to the targets in the configuration, and retire it with that "+
+			"configuration; that shows the ship --all", keepingAll(from.Address))
 	}
 
 	if !isDonor {
@@ -115,6 +115,16 @@ func (s Site) shipStep(ctx context.Context, from *Copy, to []*Copy) fault.Step {
 		}
 	}
 	return step
+}
+
+// keepingAll returns a URL whose backups no prune removes. This host does not remember the policy of a former target,
+// and the general one may be shorter.
+func keepingAll(url string) string {
+	base, query, _ := strings.Cut(url, "?")
+	options := slices.DeleteFunc(strings.Split(query, "&"), func(option string) bool {
+		return option == "" || strings.HasPrefix(option, "keep-")
+	})
+	return base + "?" + strings.Join(append(options, "keep-last=-1"), "&")
 }
 
 // afterTarget returns what the operator must change for a retired target.

@@ -43,6 +43,7 @@ func (s Survey) Target(ctx context.Context, c *Copy) (Plan, error) {
 		p.Problems = append(p.Problems, problems...)
 		p.Save = Lines(s.saveStep(ctx, c, p.Sole, known), p.Save)
 	}
+	p.Problems = append(p.Problems, s.unconfigured(remaining)...)
 	p.Afterwards = s.afterTarget(c)
 	if unread == nil && hasQuarantine(found) {
 		p.Problems = append(p.Problems, "it has files in quarantine or of a stale master, which were not compared")

@@ -185,14 +185,6 @@ func (d Database) Followed() (Address, node.State, error) {
 	return d.rekeyed(Parse(st.Source)), st, err
 }
 
-// HasReplaced reports whether the configuration has replaced the copy that a promoted node has followed: the standbys
-// now follow one of the node's own copies, and the former one is not among those.
-func (d Database) HasReplaced(followed Address) bool {
-	own := append(slices.Clone(d.Targets), d.Repository)
-	return d.From.Name == "" && d.Configured.From.Name != "" && slices.ContainsFunc(own, d.Configured.From.Is) &&
-		!slices.ContainsFunc(own, followed.Is)
-}
-
 // Current returns the repository that a master backs up into, or that a standby follows.
 func (d Database) Current() (Address, error) {
 	st, err := d.state()
