@@ -50,7 +50,7 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 		bucket   = "'s3://b/p?region=x&key=@/keys/writer.key'"
 	)
 	for name, c := range map[string]struct{ run, suggested, want string }{
-		"the paths":              {backup, "backup --adopt", " -f /srv/Data.fs -r /backups --blobs /blobs"},
+		"the paths":              {backup, "backup --full", " -f /srv/Data.fs -r /backups --blobs /blobs"},
 		"the targets":            {backup, "ship --anew", " -r /backups --target /t --target /u"},
 		"the same recovery":      {recovery + " --discard", "recover --at 03f6", " -r /share -o out.fs --discard"},
 		"a value like an option": {recovery, "recover --at -r", " -r /share -o out.fs"},
@@ -59,6 +59,8 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 		"it has all":             {backup, "list -r /x", ""},
 		"it takes arguments":     {backup, "diff /t DATA.FS", "diff /t /srv/Data.fs"},
 		"a copy is no place":     {recovery, "backup --full", ""},
+		"an adoption needs the targets": {backup, "backup --adopt",
+			" --target /t --target /u -f /srv/Data.fs -r /backups --blobs /blobs"},
 		"placeholders": {backup, "promote --data DATA.FS -r REPOSITORY",
 			"promote --data /srv/Data.fs -r /backups --blobs /blobs"},
 		"only the operator knows the new master": {backup, "rejoin",

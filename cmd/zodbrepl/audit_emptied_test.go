@@ -59,6 +59,9 @@ func (s *offsite) acceptLoss(check, warning string) {
 
 	// A script for release 1.0 ends the warning like this.
 	repo, _ := filepath.Glob("*repo") // it may have been renamed
+	if strings.Contains(check, "-r b/repo") {
+		repo = []string{"b/repo"}
+	}
 	of := auditstate.OfOwn(backend.Dir(site.Absolute(repo[0])))
 	if !strings.HasPrefix(warning, "repo") && !strings.Contains(said, "repo "+warning) {
 		of.Copy = site.Parse(s.words["TARGET"]).Name

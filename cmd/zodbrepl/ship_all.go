@@ -85,8 +85,9 @@ func (o olderChains) sendTo(ctx context.Context, target site.Address, r *transpo
 	}
 	defer place.Close()
 	if mount := (auditstate.Of{Repository: o.repo, Copy: place.String()}).MissingMount(ctx); mount != "" {
-		return fault.New(nil, "the target is not mounted, and older chains would fill the disk below").
-			Remedy("mount %s", mount)
+		o.out.Logger().Warn("the target is not mounted, so no further older chains are sent to the disk below",
+			"target", target, "next", "mount "+mount)
+		return nil
 	}
 	donors := o.openDonors(ctx, target)
 	for _, d := range donors {
