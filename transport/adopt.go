@@ -22,7 +22,7 @@ import (
 // evidence that Data.fs is not that of such a master, and TakeOver never adopts an epoch back.
 
 // chooseWay returns the options with TakeOver set for a promotion, or else Adopt for an adoption. Before an adoption
-// it brings the log of the repository up to date.
+// it updates the log of the repository.
 func (o ContinueOptions) chooseWay(ctx context.Context) (ContinueOptions, error) {
 	if !o.Adopt && !o.TakeOver || o.TakeOver && o.isNewHost(ctx) {
 		return o, nil
@@ -72,7 +72,7 @@ func permits(v history.Verdict) bool {
 type provenance struct {
 	isUnused    bool // no backup of it is on record
 	isRecovered bool // it is unused, and as recover has written it
-	isOfEpoch   bool // it has a commit of the newest epoch, or there has been no promotion
+	isOfEpoch   bool // the newest epoch is open; it is the first, or Data.fs has one of its commits
 }
 
 func (p *past) readProvenance(ctx context.Context, data string) (of provenance, err error) {
@@ -84,6 +84,9 @@ func (p *past) readProvenance(ctx context.Context, data string) (of provenance, 
 
 	of.isUnused = auditstate.Used{Data: data}.IsNewHost(true)
 	of.isRecovered = of.isUnused && continuity.IsSigned(f)
+	if newest := p.sight.Epochs[len(p.sight.Epochs)-1]; newest.Kind.Closes() {
+		return of, nil // the master that this promotion has replaced has the commits of the closed epoch
+	}
 	of.isOfEpoch = p.head().Epoch == 1
 	if n := len(p.zeros); n > 0 && p.zeros[n-1].Kind == history.Promoted {
 		of.isOfEpoch, err = continuity.HasCommitAfter(ctx, f, p.zeros[n-1], p.newest.Entry)

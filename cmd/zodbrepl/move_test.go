@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -180,7 +181,12 @@ func TestALiveBackupAdoptsAfterAMove(t *testing.T) {
 				}
 				s.stop(live)
 				s.stop(watch)
-				require.NotContains(t, live.stderr.String(), "WARN")
+				for line := range strings.Lines(live.stderr.String()) {
+					// The standby may report the moment between the two entries of a promotion.
+					if !strings.Contains(line, "condition=no-master") && !strings.Contains(line, "follows again") {
+						require.NotContains(t, line, "WARN")
+					}
+				}
 				s.requireRecovered("-r READ")
 			})
 		}
