@@ -209,7 +209,7 @@ func TestSearchesReadTheChainsOfAllCopiesInOrder(t *testing.T) {
 
 	for line, want := range map[string]string{
 		"ls --deleted": "before:" + removal.String(), "ls --deleted --at now": "before:" + removal.String(),
-		"ls /docs/a.pdf": "Last", "show /docs/a.pdf": "Last", "dump /docs/a.pdf -o out": "1 file verified",
+		"show /docs/a.pdf --history": "Last", "dump /docs/a.pdf -o out": "1 file verified",
 		"export --path /docs/a.pdf -o a.zexp": removal.String(),
 	} {
 		out := s.run(0, line)
@@ -219,7 +219,8 @@ func TestSearchesReadTheChainsOfAllCopiesInOrder(t *testing.T) {
 	history := s.run(0, "show /docs/page --history")
 	require.Contains(t, history, browse.Created)
 	require.NotContains(t, history, "that no backup has")
-	require.Contains(t, s.run(1, "ls /docs/never"), "unmounted was not searched")
+	s.run(1, "ls /docs/a.pdf") // it is no search, so a mistyped path downloads no chain
+	require.Contains(t, s.run(1, "show /docs/never --history"), "unmounted was not searched")
 	require.NotContains(t, s.run(0, "ls /docs"), "was not searched")
 
 	for _, path := range s.stored(`\.deltafsz?$`) {

@@ -55,7 +55,7 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	var l browse.Listing
 	progress, items := o.NewProgress(out), &itemPrinter{out: out}
 	o.HasOneAttempt = o.deleted // it would go on past a damaged file
-	err := o.look(ctx, progress, true, func(r browse.Request) (err error) {
+	err := o.look(ctx, progress, o.deleted, func(r browse.Request) (err error) {
 		if o.deleted {
 			l, err = browse.Removed(ctx, r)
 			return err

@@ -60,6 +60,7 @@ func Dump(ctx context.Context, r Request, o DumpOptions) (Dumped, error) {
 		}
 	}
 	s := newSearch(r, &d.Answer)
+	s.goesOn = true
 	err := s.once(ctx, func(f *timeline.File, found *graph.Found) error {
 		d.file, d.view, d.isZope = f, found.View, found.IsZope
 		item := itemAt(found)

@@ -38,6 +38,7 @@ const maxRevisions = 5000
 func History(ctx context.Context, r Request) (o Object, err error) {
 	r.UsesIndex = true
 	s, h := newSearch(r, &o.Answer), &history{Object: &o, since: r.Since}
+	s.goesOn = true
 	err = s.each(ctx, func(f *timeline.File, found *graph.Found) (more bool, err error) {
 		if found != nil {
 			if c := o.readItem(ctx, f, found); c != nil {

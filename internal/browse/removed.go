@@ -43,6 +43,7 @@ const (
 // that went with their folder. It reads the earlier chains until it has a history without a pack, back to Since.
 func Removed(ctx context.Context, r Request) (l Listing, err error) {
 	s := &removals{search: newSearch(r, &l.Answer), all: map[identity]Removal{}}
+	s.goesOn = true
 	err = s.each(ctx, func(f *timeline.File, found *graph.Found) (more bool, err error) {
 		packedTo, err := f.PackedTo(ctx, r.Since)
 		if err != nil {

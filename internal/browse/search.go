@@ -20,8 +20,8 @@ type search struct {
 	Request
 	answer *Answer
 	path   *graph.Path // nil with an oid
-	// readsOneFile: the earlier chains are not searched, as with IsExact.
-	readsOneFile bool
+	// goesOn: without IsExact, the earlier chains are searched too.
+	goesOn bool
 	// acceptsDamage: an oid need not be readable.
 	acceptsDamage bool
 	missed        *graph.Found // the object before its removal, if the exact moment does not have it
@@ -84,7 +84,7 @@ func (s *search) each(ctx context.Context, use func(f *timeline.File, found *gra
 		f.MaxExpanded, s.doubt = maxExpanded, cmp.Or(s.doubt, f.Altered, f.Doubt)
 		var found *graph.Found
 		if !s.isFound {
-			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || s.readsOneFile) {
+			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || !s.goesOn) {
 				return false, err
 			}
 		}

@@ -71,7 +71,6 @@ var errIndexFile = errors.New("the index file may be damaged")
 func measure(ctx context.Context, r Request, by string, top int) (Usage, error) {
 	u := &usage{Usage: Usage{By: by, Since: r.Since}, numbers: map[string]uint32{}}
 	u.search = newSearch(r, &u.Answer)
-	u.search.readsOneFile = true
 	err := u.search.once(ctx, func(f *timeline.File, found *graph.Found) error {
 		isFromFile := f.Reindex != nil
 		f.Reindex = nil
