@@ -170,7 +170,7 @@ func TestThePageHelpsToFindTheMoment(t *testing.T) {
 		require.NoError(t, err)
 		return strings.Contains(string(html), "latecomer")
 	})
-	b.eval("history.back()")
+	b.tryEval("history.back()") // the page may be gone before the answer
 	until(t, "the status page", func() bool { return b.tryEval("document.querySelector('.notes') !== null") == true })
 	require.Contains(t, b.eval("document.querySelector('.commits').innerText"), "latecomer")
 
