@@ -294,6 +294,19 @@ func TestTheStepsOfRetireSaveTheChainsOfAFormerTarget(t *testing.T) {
 	require.Len(t, s.chains("out"), 4)
 }
 
+func TestRetireRemembersWhereTheChainsOfARetiredTargetWent(t *testing.T) {
+	s := newReplacedTarget(t, "directory")
+	s.targets("new")
+	s.run(0, stepIn(t, s.run(3, "retire TARGET"), "ship --all -r"))
+	s.run(0, "retire TARGET")
+
+	require.NoError(t, os.Rename("new", "away"))
+	require.Len(t, s.retirement("new").Sole, 2, "no audit has seen them there")
+	require.NoError(t, os.Rename("away", "new"))
+	s.nights(1, 1, "backup")
+	s.run(0, "check")
+}
+
 func TestRetireSuggestsOnlyAShipmentThatSavesTheChains(t *testing.T) {
 	for _, kind := range testkit.Size([]string{"directory"}, []string{"directory", "encrypted bucket", "sftp"}) {
 		t.Run(kind, func(t *testing.T) {

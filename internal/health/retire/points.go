@@ -44,13 +44,20 @@ func (s Site) remaining(ctx context.Context, without *Copy) (all stock, problems
 	return all, problems
 }
 
+// of returns the catalog of a copy, or nil if that adds no chain to the stock.
+func (s stock) of(c *Copy) *catalog.Catalog {
+	for _, found := range s {
+		if c.Err == nil && len(found.Chains) > 0 && found.Source().String() == c.Place.String() {
+			return found
+		}
+	}
+	return nil
+}
+
 // unconfigured returns a line for each target in a stock that only another job may still use.
 func (s Site) unconfigured(in stock) (lines []string) {
 	for _, c := range s.Copies[1:] {
-		counts := func(found *catalog.Catalog) bool {
-			return len(found.Chains) > 0 && found.Source().String() == c.Place.String()
-		}
-		if s.IsConfigured && c.ConfiguredIn == "" && c.Err == nil && slices.ContainsFunc(in, counts) {
+		if s.IsConfigured && c.ConfiguredIn == "" && in.of(c) != nil {
 			lines = append(lines, c.Name()+" counts as a copy, although it is not in the configuration: "+
 				"retire it too before you erase it")
 		}

@@ -10,9 +10,43 @@ import (
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/internal/health/holds"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/crashpoint"
 )
+
+// noteChains records the chains of the remaining targets. Each may be about to become the last copy of a chain.
+// Of those that were shipped from elsewhere, this host would learn only at the next audit. A crash leaves some of the
+// records, which are all true.
+func (s Site) noteChains(ctx context.Context, remaining stock) error {
+	for _, c := range s.Copies[1:] {
+		found, records := remaining.of(c), s.audits(c)
+		if found == nil || records == nil || s.incomplete(ctx, c, found) != nil { // it may be another disk
+			continue
+		}
+		if err := noteUnknown(ctx, records[0], found); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func noteUnknown(ctx context.Context, of auditstate.Of, found *catalog.Catalog) error {
+	known, err := of.Reaches(ctx)
+	if err != nil {
+		return err
+	}
+	for _, chain := range found.Stored {
+		last := chain.Last().Entry
+		if last == nil || slices.ContainsFunc(known, func(r auditstate.Reach) bool { return r.Last == last.Ref() }) {
+			continue
+		}
+		if err := of.NoteChain(ctx, found.Repo.Log(), last.Ref()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // forgetTarget removes the records of a target. A crash leaves, at the point:
 //

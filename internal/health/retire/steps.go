@@ -133,7 +133,7 @@ func (s Survey) afterTarget(c *Copy) fault.Step {
 	step := fault.Stepf("if a cron line, a unit or another host still ships to %s, remove it there"+otherwise,
 		c.Name())
 	if c.ConfiguredIn != "" {
-		step = fault.Stepf("remove the entry %s from %s, also on the other hosts, and restart a live backup"+
+		step = fault.Stepf("remove the entry for %s from %s, also on the other hosts, and restart a live backup"+
 			otherwise, c.Name(), c.ConfiguredIn)
 	}
 

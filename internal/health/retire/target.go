@@ -18,8 +18,13 @@ func (s Survey) Target(ctx context.Context, c *Copy) (Plan, error) {
 		return s.formerRepository(ctx)
 	}
 	p := newPlan(c.Name())
-	p.Apply = func(ctx context.Context) error { return s.forgetTarget(ctx, c) }
 	remaining, problems := s.remaining(ctx, c)
+	p.Apply = func(ctx context.Context) error {
+		if err := s.noteChains(ctx, remaining); err != nil {
+			return err
+		}
+		return s.forgetTarget(ctx, c)
+	}
 
 	found, unread := readCatalog(ctx, c)
 	if unread == nil {
