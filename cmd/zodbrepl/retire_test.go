@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -305,6 +306,21 @@ func TestRetireRemembersWhereTheChainsOfARetiredTargetWent(t *testing.T) {
 	require.NoError(t, os.Rename("away", "new"))
 	s.nights(1, 1, "backup")
 	s.run(0, "check")
+}
+
+func TestRetireWorksOnAFullDisk(t *testing.T) {
+	testkit.NeedRoot(t, "it mounts a file system")
+	s := newReplacedTarget(t, "directory")
+	s.upload(2, "later")
+	s.run(0, "backup") // no audit has seen this delta
+	s.targets("new")
+
+	const fill = "cp -a repo copy && mount -t tmpfs -o size=4m tmpfs repo && cp -a copy/. repo && " +
+		"! cat /dev/zero >repo/fill"
+	cmd := exec.Command("unshare", "-m", "sh", "-c", fill+` && zodbrepl retire "$0" --discard`, s.dir)
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, string(out))
+	require.Contains(t, string(out), "retired "+s.dir)
 }
 
 func TestRetireSuggestsOnlyAShipmentThatSavesTheChains(t *testing.T) {

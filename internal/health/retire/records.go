@@ -18,17 +18,14 @@ import (
 // noteChains records the chains of the remaining targets. Each may be about to become the last copy of a chain.
 // Of those that were shipped from elsewhere, this host would learn only at the next audit. A crash leaves some of the
 // records, which are all true.
-func (s Site) noteChains(ctx context.Context, remaining stock) error {
+func (s Site) noteChains(ctx context.Context, remaining stock) {
 	for _, c := range s.Copies[1:] {
 		found, records := remaining.of(c), s.audits(c)
 		if found == nil || records == nil || s.incomplete(ctx, c, found) != nil { // it may be another disk
 			continue
 		}
-		if err := noteUnknown(ctx, records[0], found); err != nil {
-			return err
-		}
+		_ = noteUnknown(ctx, records[0], found) // a full disk must not keep the holds; the audit then records them
 	}
-	return nil
 }
 
 func noteUnknown(ctx context.Context, of auditstate.Of, found *catalog.Catalog) error {

@@ -20,9 +20,7 @@ func (s Survey) Target(ctx context.Context, c *Copy) (Plan, error) {
 	p := newPlan(c.Name())
 	remaining, problems := s.remaining(ctx, c)
 	p.Apply = func(ctx context.Context) error {
-		if err := s.noteChains(ctx, remaining); err != nil {
-			return err
-		}
+		s.noteChains(ctx, remaining)
 		return s.forgetTarget(ctx, c)
 	}
 
