@@ -187,3 +187,17 @@ func (r reading) Read(p []byte) (int, error) {
 	r.do()
 	return r.Reader.Read(p)
 }
+
+// On a processor with AVX-512, an increment of this size is checked with vector instructions.
+func TestAWrongBitIsFoundAnywhereInALargeIncrement(t *testing.T) {
+	t.Setenv("GODEBUG", "cpu.sha=off")
+	raw := bytes.Repeat(testkit.Text(100_003), 180)
+	inc := increment(raw, raw, codec.None{})
+	decode := func() error { return inc.Decode(t.Context(), "here", bytes.NewReader(raw), io.Discard, 0) }
+	require.NoError(t, decode())
+	for _, at := range []int{0, 16<<20 - 1, len(raw) - 1} {
+		raw[at] ^= 1
+		require.ErrorIs(t, decode(), fault.Corrupt, "at %d", at)
+		raw[at] ^= 1
+	}
+}

@@ -21,6 +21,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/streams/lanes"
 )
 
 // Copy decodes the increment, writes its raw bytes to w and verifies them: the raw size, their tree hash or else the
@@ -188,8 +189,14 @@ func (i Increment) decode(
 	}
 	defer raw.Close()
 	out := &streams.Sink{W: w}
-	sum, check := i.rawSum()
 	size := i.End - i.Start
+	sum, check := i.rawSum()
+	if _, isTree := sum.(*streams.Tree); isTree {
+		if faster := lanes.NewTree(size); faster != nil {
+			defer faster.Close()
+			sum, check = faster, func() error { return i.checkTree(faster.Sum()) }
+		}
+	}
 	// Reading one byte more than expected detects an increment that is too long without decoding it to its end.
 	n, err := copyRaw(raw, size+1, out, sum)
 	switch {
@@ -213,8 +220,8 @@ func (i Increment) decode(
 	return i.checkStored(where, in.N, in.Sum)
 }
 
-// copyRaw writes at most so many raw bytes to out, and to a hash. If that is a tree, pieces are hashed where they are
-// decoded, on all cores.
+// copyRaw writes at most so many raw bytes to out, and to a hash. If that is a streams.Tree, pieces are hashed where
+// they are decoded, on all cores.
 func copyRaw(raw codec.Reader, most int64, out, sum io.Writer) (n int64, err error) {
 	if tree, ok := sum.(*streams.Tree); ok {
 		for n < most {
@@ -251,12 +258,15 @@ func (i Increment) rawSum() (io.Writer, func() error) {
 		}
 	}
 	var tree streams.Tree
-	return &tree, func() error {
-		if got, want := history.Hash(tree.Sum()), i.Entry.Data.RawTreeSHA256; got != want {
-			return fmt.Errorf("raw bytes have the tree hash %s, should have %s", got, want)
-		}
-		return nil
+	return &tree, func() error { return i.checkTree(tree.Sum()) }
+}
+
+// checkTree compares the tree hash of the raw bytes with the one that the entry records.
+func (i Increment) checkTree(got history.Hash) error {
+	if want := i.Entry.Data.RawTreeSHA256; got != want {
+		return fmt.Errorf("raw bytes have the tree hash %s, should have %s", got, want)
 	}
+	return nil
 }
 
 // checkStored compares the size of the stored file, and unless sum is nil its SHA-256, with those that its entry

@@ -28,6 +28,7 @@ import (
 
 	"zodbrepl/incremental/codec"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/streams/lanes"
 )
 
 const (
@@ -157,8 +158,8 @@ func encoded(c codec.Codec, raw []byte) (*bytes.Buffer, error) {
 }
 
 // reading tells how long all cores need to get raw back from its stored form and to hash it; and to write it to out,
-// or without out to hash the stored form. They do it at the same time, no core waits for another, and no byte is
-// copied in between. It counts processor time, so other work on the machine does not change it much.
+// or without out to hash the stored form. They do it at the same time, and no core waits for another. It counts
+// processor time, so other work on the machine does not change it much.
 func reading(c codec.Codec, raw []byte, at int64, out *os.File) (time.Duration, error) {
 	share := (len(raw)-1)/runtime.GOMAXPROCS(0) + 1
 	var parts []*bytes.Buffer
@@ -185,17 +186,15 @@ func reading(c codec.Codec, raw []byte, at int64, out *os.File) (time.Duration, 
 			if out != nil {
 				into = io.NewOffsetWriter(out, at+int64(i*share))
 			}
-			var tree streams.Tree
-			for piece, sums := r.Piece(); piece != nil; piece, sums = r.Piece() {
-				tree.Add(piece, sums)
-				if _, err := into.Write(piece); err != nil {
-					return err
-				}
-			}
-			// Without a codec that is everything, otherwise only an error.
-			_, err = io.CopyBuffer(io.MultiWriter(&tree, into), r, make([]byte, 1<<20))
+			_, err = io.CopyBuffer(struct{ io.Writer }{into}, struct{ io.Reader }{r}, make([]byte, 1<<20))
 			return err
 		})
+	}
+	if tree := lanes.NewTree(int64(len(raw))); tree != nil {
+		tree.Write(raw)
+		tree.Close()
+	} else {
+		streams.SumPieces(raw)
 	}
 	err := all.Wait()
 	return (processorTime() - began) / time.Duration(runtime.GOMAXPROCS(0)), err
