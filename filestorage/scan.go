@@ -104,12 +104,28 @@ func (f *File) recordAt(w *window, pos int64) (Record, error) {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return rec, f.corrupt(pos, 0, "not a FileStorage data record: the file ends within the record")
 	}
-	possible := rec.Version == 0 && rec.DataLen <= maxLength && rec.Prev < uint64(pos) && rec.Back < uint64(pos) &&
-		rec.TxnPos >= MagicSize && rec.TxnPos+TxnHeaderSize <= uint64(pos)
-	if err == nil && !possible {
+	if err == nil && !rec.isPossible() {
 		err = f.corrupt(pos, rec.TID, "not a FileStorage data record")
 	}
 	return rec, err
+}
+
+// isPossible reports whether a record can have this header, in any transaction.
+func (r Record) isPossible() bool {
+	pos := uint64(r.Pos)
+	return r.Version == 0 && r.DataLen <= maxLength && r.Prev < pos && r.Back < pos && r.TxnPos >= MagicSize &&
+		r.TxnPos+TxnHeaderSize <= pos
+}
+
+// ParseRecord is File.RecordAt for bytes that were read at pos. ok is false unless they begin with the header of a
+// record that has data of its own.
+func ParseRecord(b []byte, pos int64) (rec Record, ok bool) {
+	if len(b) < DataHeaderSize {
+		return rec, false
+	}
+	rec.Pos = pos
+	rec.decode(b)
+	return rec, rec.DataLen > 0 && rec.isPossible()
 }
 
 // oneRead is the size up to which ReadRecord has a record with one call: nearly all objects of a ZODB are smaller.

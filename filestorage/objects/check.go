@@ -5,12 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
+	"maps"
 	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/streams"
 )
 
 // Listed is the number of problems of each kind that a Report lists. It counts all.
@@ -106,31 +105,20 @@ func (s *State) Check(ctx context.Context, o Options) (Report, error) {
 	}
 	c := &checker{Options: o, state: s, reader: reader{file: s.file}, isPython3: magic == "FS30",
 		Report: Report{Problems: []Problem{}, MissingOIDs: &filestorage.Index{}}}
-	readers := streams.Pool[*reader]{Make: func() *reader {
-		return &reader{Parser: Parser{isSmall: true}, file: s.file, buf: make([]byte, 2*smallRecord)}
-	}}
-	sift := func(_ context.Context, batch []int64) sifted {
-		r := readers.Get()
-		defer readers.Put(r)
-		return c.sift(r, batch)
-	}
-	for batch, plain := range streams.Ahead(ctx, s.batches, min(2*runtime.GOMAXPROCS(0), maxReaders), sift) {
+	for reached, plain := range s.sift(ctx, c.countPlain) {
 		c.count(plain.Report)
 		for _, pos := range plain.others {
 			if err := c.object(pos); err != nil {
 				return c.Report, err
 			}
 		}
-		if err := c.passed(ctx, batch); err != nil {
+		if err := c.passed(ctx, reached); err != nil {
 			return c.Report, err
 		}
 	}
 	err = cmp.Or(ctx.Err(), c.findReferrers(ctx), c.root())
 	return c.Report, err
 }
-
-// maxReaders bounds the memory of a check.
-const maxReaders = 6
 
 type checker struct {
 	Report
@@ -141,9 +129,9 @@ type checker struct {
 	isPython3 bool // only that opens the file
 }
 
-func (c *checker) passed(ctx context.Context, batch []int64) error {
+func (c *checker) passed(ctx context.Context, reached int64) error {
 	if c.Options.Progress != nil {
-		c.Options.Progress(batch[len(batch)-1], c.state.end)
+		c.Options.Progress(reached, c.state.end)
 	}
 	return ctx.Err()
 }
@@ -154,29 +142,17 @@ func (r *Report) count(more Report) {
 	r.References, r.Weak, r.Foreign = r.References+more.References, r.Weak+more.Weak, r.Foreign+more.Foreign
 }
 
-// sifted has the counts of the records that need nothing else, and the positions of the others.
-type sifted struct {
-	Report
-	others []int64
-}
-
-// sift runs in several goroutines. It changes nothing of c.
-func (c *checker) sift(r *reader, batch []int64) (s sifted) {
-	for _, pos := range batch {
-		_, data, err := r.read(pos)
-		if err == nil {
-			class, found, follow, err := c.parse(&r.Parser, data)
-			if err == nil && !follow && !c.isUnconverted(r) && (!class.IsBlob() || c.Options.HasBlob == nil) {
-				s.count(found)
-				continue
-			}
-		}
-		s.others = append(s.others, pos)
+// countPlain counts a record if it needs nothing else. It runs in several goroutines, and changes nothing of c.
+func (c *checker) countPlain(p *Parser, data []byte, counts *Report) bool {
+	class, found, follow, err := c.parse(p, data)
+	if err != nil || follow || c.isUnconverted(p) || class.IsBlob() && c.Options.HasBlob != nil {
+		return false
 	}
-	return s
+	counts.count(found)
+	return true
 }
 
-func (c *checker) isUnconverted(r *reader) bool { return c.isPython3 && r.NeedsPython2() }
+func (c *checker) isUnconverted(p *Parser) bool { return c.isPython3 && p.NeedsPython2() }
 
 // parse counts a record and its references. follow: one of them must be reported.
 func (c *checker) parse(p *Parser, data []byte) (class Class, found Report, follow bool, err error) {
@@ -217,7 +193,7 @@ func (c *checker) object(pos int64) error {
 			Problem: "cannot be unpickled: " + err.Error()})
 		return nil
 	}
-	if c.isUnconverted(&c.reader) { // its references are real all the same
+	if c.isUnconverted(&c.reader.Parser) { // its references are real all the same
 		c.add(&c.Unreadable, Problem{Kind: Unreadable, OID: r.OID, TID: r.TID, Class: class.String(),
 			Unconverted: true, Problem: "cannot be unpickled by Python 3: it has a str of Python 2 that is not ASCII"})
 	}
@@ -288,8 +264,14 @@ func (c *checker) findReferrers(ctx context.Context) error {
 	if len(wanted) == 0 {
 		return nil
 	}
-	for batch := range c.state.batches {
-		for _, pos := range batch {
+	sought := maps.Clone(wanted) // which the loop changes
+	isUnrelated := func(p *Parser, data []byte, _ *Report) bool {
+		refers := false
+		_, err := p.Parse(data, func(to Reference) { refers = refers || sought[to.OID] != nil })
+		return err == nil && !refers
+	}
+	for reached, related := range c.state.sift(ctx, isUnrelated) {
+		for _, pos := range related.others {
 			r, data, err := c.reader.read(pos)
 			if err == nil {
 				c.refer(r.OID, data, wanted)
@@ -297,11 +279,11 @@ func (c *checker) findReferrers(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := c.passed(ctx, batch); err != nil || len(wanted) == 0 {
+		if err := c.passed(ctx, reached); err != nil || len(wanted) == 0 {
 			return err
 		}
 	}
-	return nil
+	return ctx.Err()
 }
 
 // refer makes a readable record the referrer of the wanted problems that it refers to, and removes those.

@@ -246,8 +246,6 @@ func TestProgressGrowsTowardsTheEnd(t *testing.T) {
 }
 
 func TestEveryObjectIsExaminedOnceInTheOrderOfTheFile(t *testing.T) {
-	defer func(n int) { sortedAtOnce = n }(sortedAtOnce)
-	sortedAtOnce = 300
 	d := newDatabase()
 	var want []filestorage.OID
 	for _, n := range rand.New(rand.NewPCG(testkit.Seed(t), 0)).Perm(2000) {

@@ -54,6 +54,7 @@ type machine struct {
 	persistent func(id value) error
 	protocol   byte // that the current pickle states; 0: none
 	hasStr8    bool // the record has a str of Python 2 that is not ASCII
+	isPlain    bool // it runs without runUsual, for a comparison
 
 	stack []value
 	marks []uint32 // heights of the stack
@@ -79,6 +80,9 @@ func (m *machine) items(v value) []value {
 // load runs the next pickle and returns its value.
 func (m *machine) load() (value, error) {
 	for m.protocol = 0; ; {
+		if !m.isPlain {
+			m.runUsual()
+		}
 		at := m.Offset()
 		op, arg := m.Next()
 		if op == pickle.OpStop && len(m.stack) == 1 && len(m.marks) == 0 {
@@ -352,7 +356,7 @@ func (m *machine) build(op byte, arg []byte) {
 	result := value{kind: isBuilt}
 	switch op {
 	case pickle.OpGlobal:
-		m.require(utf8.Valid(arg), errUnicode)
+		m.require(isASCII(arg) || utf8.Valid(arg), errUnicode)
 		result = m.argument(isGlobal, arg, 1)
 	case pickle.OpStackGlobal:
 		name := m.take(2)

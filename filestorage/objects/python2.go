@@ -1,16 +1,20 @@
 package objects
 
-import (
-	"slices"
-	"unicode/utf8"
-)
+import "encoding/binary"
 
 // NeedsPython2 reports whether the record of the last successful Parse has a str of Python 2 that is not ASCII. ZODB
 // on Python 3 cannot load such a record, even if the str is an oid or the state of a datetime.
 func (p *Parser) NeedsPython2() bool { return p.hasStr8 }
 
 func isASCII(b []byte) bool {
-	return !slices.ContainsFunc(b, func(c byte) bool { return c >= utf8.RuneSelf })
+	var all uint64
+	for ; len(b) >= 8; b = b[8:] {
+		all |= binary.LittleEndian.Uint64(b)
+	}
+	for _, c := range b {
+		all |= uint64(c)
+	}
+	return all&0x8080808080808080 == 0
 }
 
 // hasHighEscape reports whether the repr of a str has one of the escapes \x80 to \xff.

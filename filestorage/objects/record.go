@@ -11,6 +11,7 @@ import (
 	"github.com/klauspost/compress/zlib"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/zodb/sweep"
 )
 
 // The data of a record is two pickles with one memo (ZODB: serialize.py). The first has the class, the second the
@@ -61,7 +62,7 @@ type Parser struct {
 }
 
 // smallRecord keeps the memory of a Parser near 2 MiB.
-const smallRecord = 128 << 10
+const smallRecord = sweep.MaxData
 
 func (p *Parser) limit() int {
 	if p.isSmall {

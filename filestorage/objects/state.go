@@ -2,10 +2,11 @@ package objects
 
 import (
 	"context"
-	"math"
-	"slices"
+	"iter"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/streams"
+	"zodbrepl/internal/zodb/sweep"
 )
 
 // State is the objects of a Data.fs at a commit boundary.
@@ -42,40 +43,36 @@ func (s *State) Has(oid filestorage.OID) bool {
 	return pos != 0
 }
 
-// sortedAtOnce bounds the memory of positions. It is a variable for tests.
-var sortedAtOnce = 1 << 19
-
-// One goroutine examines at most batchSize records in a row, which begin within batchSpan bytes.
-const (
-	batchSize = 256
-	batchSpan = 1 << 20
-)
-
-// batches iterates over the positions of the current records, in the order of the file.
-func (s *State) batches(yield func([]int64) bool) {
-	var found []int64
-	for from := int64(1); from < math.MaxInt64; {
-		to := int64(math.MaxInt64)
-		found = found[:0]
-		for _, pos := range s.index.All() {
-			if pos < from || pos >= to {
-				continue
-			}
-			if found = append(found, pos); len(found) == 2*sortedAtOnce {
-				slices.Sort(found)
-				found, to = found[:sortedAtOnce], found[sortedAtOnce]
-			}
+// positions yields those of the current records.
+func (s *State) positions(yield func(uint32, int64) bool) {
+	for _, pos := range s.index.All() {
+		if pos != 0 && !yield(0, pos) {
+			return
 		}
-		slices.Sort(found)
-		for rest := found; len(rest) > 0; {
-			n, _ := slices.BinarySearch(rest[:min(len(rest), batchSize)], rest[0]+batchSpan)
-			if !yield(slices.Clone(rest[:n])) {
-				return
-			}
-			rest = rest[n:]
-		}
-		from = to
 	}
+}
+
+// sift parses the usual records on all cores. isDone takes each of those, and returns false to leave it for later. sift
+// yields the sum of what isDone has counted, and the positions that are left, for one part of the file after another.
+func (s *State) sift(ctx context.Context,
+	isDone func(p *Parser, data []byte, counts *Report) bool) iter.Seq2[int64, sifted] {
+	parsers := streams.Pool[*Parser]{Make: func() *Parser { return &Parser{isSmall: true} }}
+	return sweep.Run(ctx, s.file, s.end, s.positions, func(records iter.Seq[sweep.Record]) (result sifted) {
+		p := parsers.Get()
+		defer parsers.Put(p)
+		for r := range records {
+			if r.Data == nil || !isDone(p, r.Data, &result.Report) {
+				result.others = append(result.others, r.Pos)
+			}
+		}
+		return result
+	})
+}
+
+// sifted has the counts of the records that need nothing else, and the positions of the others.
+type sifted struct {
+	Report
+	others []int64
 }
 
 // reader reads and parses records of at most Parser.limit bytes. It is for one goroutine.

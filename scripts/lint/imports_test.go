@@ -21,7 +21,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/browse", "internal/... filestorage incremental/blob incremental/repository restore"},
 	{"internal/browse/content", "filestorage filestorage/objects internal/browse/graph internal/fault " +
 		"internal/text/units internal/zodb/pickle"},
-	{"internal/browse/graph", "filestorage filestorage/objects internal/fault internal/streams internal/zodb/pickle"},
+	{"internal/browse/graph", "filestorage filestorage/objects internal/fault internal/streams internal/zodb/pickle " +
+		"internal/zodb/sweep"},
 	{"internal/browse/graph/graphtest", "filestorage fixtures"},
 	{"internal/browse/timeline", "internal/... filestorage incremental/backend incremental/blob " +
 		"incremental/repository restore restore/diff"},
@@ -71,6 +72,7 @@ var allowed = []struct{ from, to string }{
 		"internal/repo/hintfacts internal/sys/nodename internal/text/units"},
 	{"internal/repo/standbyfile", "incremental/backend internal/repo/legacy"},
 	{"internal/streams", "internal/fault"},
+	{"internal/streams/lanes", "internal/streams"},
 	{"internal/sys/durable", "internal/fault internal/streams internal/sys/diskspace internal/sys/kernel " +
 		"internal/text/units"},
 	{"internal/sys/lockfile", "incremental/history internal/sys/clock internal/sys/durable internal/sys/kernel " +
@@ -85,6 +87,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/text/moment", "filestorage internal/fault"},
 	{"internal/zodb/revisions", "filestorage"},
 	{"internal/zodb/salvage", "filestorage internal/fault"},
+	{"internal/zodb/sweep", "filestorage internal/streams"},
 	{"internal/zodb/zconfig", "internal/fault"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},

@@ -41,6 +41,7 @@ const maxElements = 1 << 18
 // Outline does not validate: it accepts some pickles that Python refuses.
 func Outline(b []byte, n, limit int, dropped ...Long) (all []any, err error) {
 	o := outliner{decoder: decoder{Reader: *NewReader(b), memo: map[uint32]any{}}}
+	o.stack, o.inOrder = make([]any, 0, 64), make([]any, 0, min(len(b)/16, 256))
 	for len(all) < n && o.err == nil {
 		switch op, arg := o.Next(); {
 		case op == OpStop:
@@ -64,13 +65,35 @@ type outliner struct {
 	decoder
 	ids      Persistent // so far
 	elements int
+	inOrder  []any // the beginning of the memo, which is all of it if Python 3 has written the pickle
+}
+
+// save puts the top of the stack into the memo.
+func (o *outliner) save(n uint32) {
+	switch v := o.top(); {
+	case int64(n) < int64(len(o.inOrder)):
+		o.inOrder[n] = v
+	case int64(n) == int64(len(o.inOrder)) && len(o.memo) == 0:
+		o.inOrder = append(o.inOrder, v)
+	default:
+		o.memo[n] = v
+	}
+}
+
+// saved returns a value of the memo. ok is false if there is none.
+func (o *outliner) saved(n uint32) (v any, ok bool) {
+	if int64(n) < int64(len(o.inOrder)) {
+		return o.inOrder[n], true
+	}
+	v, ok = o.memo[n]
+	return v, ok
 }
 
 // scalar runs the opcodes of scalars and of the memo.
 func (o *outliner) scalar(op byte, arg []byte) {
 	switch op {
 	case OpProto, OpFrame, OpMark, OpNone, OpBinInt1, OpBinInt2, OpBinInt, OpEmptyTuple, OpTuple1, OpTuple2, OpTuple3,
-		OpTuple, OpBinGet, OpLongBinGet, OpNewTrue, OpNewFalse, OpBinFloat:
+		OpTuple, OpNewTrue, OpNewFalse, OpBinFloat:
 		o.do(op, arg)
 	case OpBinUnicode, OpShortBinUnicode, OpBinUnicode8, OpBinString, OpShortBinString, OpBinBytes, OpShortBinBytes,
 		OpBinBytes8:
@@ -85,15 +108,20 @@ func (o *outliner) scalar(op byte, arg []byte) {
 	case OpInt, OpLong, OpLong1:
 		o.push(integer(op, arg))
 	case OpBinPut, OpLongBinPut:
-		o.memo[uint32(Uint(arg))] = o.top()
+		o.save(uint32(Uint(arg)))
 	case OpMemoize:
-		o.memo[uint32(len(o.memo))] = o.top()
+		o.save(uint32(len(o.inOrder) + len(o.memo)))
+	case OpBinGet, OpLongBinGet:
+		v, ok := o.saved(uint32(Uint(arg)))
+		o.require(ok)
+		o.push(v)
 	case OpPut, OpGet:
 		n, err := strconv.ParseUint(string(arg), 10, 32)
 		if o.require(err == nil); op == OpPut {
-			o.memo[uint32(n)] = o.top()
+			o.save(uint32(n))
 		} else {
-			o.push(o.memo[uint32(n)])
+			v, _ := o.saved(uint32(n))
+			o.push(v)
 		}
 	default:
 		o.compose(op, arg)

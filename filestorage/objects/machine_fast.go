@@ -1,0 +1,70 @@
+package objects
+
+import (
+	"encoding/binary"
+
+	"zodbrepl/internal/zodb/pickle"
+)
+
+// scalarSizes has the bytes that each opcode of a scalar takes with its argument, and 0 for any other opcode.
+var scalarSizes = [256]uint8{pickle.OpNone: 1, pickle.OpNewTrue: 1, pickle.OpNewFalse: 1, pickle.OpBinInt1: 2,
+	pickle.OpBinInt2: 3, pickle.OpBinInt: 5, pickle.OpBinFloat: 9}
+
+// longestHeader is the most bytes that runUsual reads of an opcode before it knows its size.
+const longestHeader = 9
+
+// runUsual runs the opcodes of scalars, strings and the memo, which are four fifths of a real site's, in a loop without
+// calls. It stops before any other opcode, and before one that may fail. So it decides nothing: do has the rules, and
+// gives the same result without it.
+func (m *machine) runUsual() {
+	data, stack, memo := m.data, m.stack, m.memo
+	start, floor := int(m.Offset()), m.floor()
+	at := start
+
+loop:
+	for at+longestHeader <= len(data) && len(stack) < maxValues {
+		b := data[at : at+longestHeader]
+		switch op := b[0]; op {
+		case pickle.OpBinPut, pickle.OpLongBinPut:
+			n, size := number(b, op == pickle.OpLongBinPut)
+			if n != len(memo) || n >= maxValues || len(stack) <= floor {
+				break loop
+			}
+			memo = append(memo, stack[len(stack)-1])
+			at += size
+		case pickle.OpBinGet, pickle.OpLongBinGet:
+			n, size := number(b, op == pickle.OpLongBinGet)
+			if n >= len(memo) || memo[n].kind == isUnset {
+				break loop
+			}
+			stack = append(stack, memo[n])
+			at += size
+		case pickle.OpShortBinBytes, pickle.OpBinUnicode:
+			n, size := number(b, op == pickle.OpBinUnicode)
+			from, to := at+size, at+size+n
+			if to > len(data) || op == pickle.OpBinUnicode && !isASCII(data[from:to]) {
+				break loop
+			}
+			stack = append(stack, value{kind: isText, from: uint32(from), to: uint32(to)})
+			at = to
+		default:
+			if scalarSizes[op] == 0 {
+				break loop
+			}
+			stack = append(stack, value{kind: isScalar})
+			at += int(scalarSizes[op])
+		}
+	}
+
+	m.saved += len(memo) - len(m.memo)
+	m.stack, m.memo = stack, memo
+	m.Take(uint64(at - start))
+}
+
+// number returns the number of one or four bytes after an opcode, but at most MaxRecord, and the size of both.
+func number(b []byte, isLong bool) (n, size int) {
+	if isLong {
+		return int(min(binary.LittleEndian.Uint32(b[1:]), MaxRecord)), 5
+	}
+	return int(b[1]), 2
+}
