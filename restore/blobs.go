@@ -183,7 +183,7 @@ func (r *recovery) warnOfAnother() {
 	if _, isAgain := r.Source.(*catalog.Union); isAgain { // the first attempt may have filled it
 		return
 	}
-	if r.Output == "" {
+	if r.Output == "" || r.scratch != "" { // a drill uses one blob directory for its two recovery points
 		return
 	}
 	some, _ := isUsedForBlobs(r.Blobs.Directory) // the copy reports a directory that cannot be read

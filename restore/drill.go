@@ -8,13 +8,16 @@ import (
 	"io/fs"
 	"log/slog"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -134,13 +137,19 @@ func (d *drill) complete(c fault.Command) fault.Command {
 	return c
 }
 
-// recoverBoth recovers the newest moment, then an earlier one.
-func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) error {
+// recoverBoth recovers the newest moment, then an earlier one. That finds the blobs of the first in their directory.
+func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) (err error) {
 	if isRepository(d.Source, d.Scratch) {
 		return fault.New(fault.Usage, "the scratch directory %s is the repository itself", d.Scratch)
 	}
+	dir, remove, err := MakeScratch(d.Scratch, "drill")
+	if err != nil {
+		return failedTrial(Moment{}, err)
+	}
+	defer func() { err = errors.Join(err, remove()) }()
+
 	for at := (Moment{}); ; {
-		m, err := d.recover(ctx, at)
+		m, err := d.recover(ctx, dir, at)
 		if at.TID != 0 && salvage.IsDamage(err, d.Source.String()) { // reported when its chain was the newest
 			if at = d.earlier(ctx, at.TID); at.TID == 0 {
 				return nil
@@ -148,13 +157,17 @@ func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) error {
 			continue
 		}
 		if err != nil {
-			return fault.New(nil, "trial recovery of %s", at).Because(err).Keeping("the repository is unchanged")
+			return failedTrial(at, err)
 		}
 		res.Moments = append(res.Moments, m)
 		if at = d.earlier(ctx, m.LastTID); at.TID == 0 || len(res.Moments) == 2 {
 			return nil
 		}
 	}
+}
+
+func failedTrial(at Moment, err error) error {
+	return fault.New(nil, "trial recovery of %s", at).Because(err).Keeping("the repository is unchanged")
 }
 
 // earlier returns the end of a random increment with transactions before tid, and the zero Moment if there is none.
@@ -175,19 +188,24 @@ func (d *drill) earlier(ctx context.Context, tid filestorage.TID) Moment {
 	return Moment{}
 }
 
-// recover recovers a moment, checks the result, and removes it.
-func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMoment, err error) {
-	dir, remove, err := MakeScratch(d.Scratch, "drill")
-	if err != nil {
-		return m, err
+// recover recovers a moment into a directory, checks the result, and removes all of it but the blobs.
+func (d *drill) recover(ctx context.Context, dir string, at Moment) (m repository.DrilledMoment, err error) {
+	dataDir, blobDir := filepath.Join(dir, "data"), filepath.Join(dir, "blobs")
+	if err := os.Mkdir(dataDir, 0o700); err != nil {
+		return m, unusableScratch(dir, err)
 	}
-	defer func() { err = errors.Join(err, remove()) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(dataDir)) }()
 	o := d.RecoverOptions
-	o.At, o.Output = at, filepath.Join(dir, "Data.fs")
+	o.At, o.Output = at, filepath.Join(dataDir, "Data.fs")
 	if o.Blobs.SkipPacked = true; !o.Blobs.None { // that is recorded, and no fault
-		o.Blobs.Directory = filepath.Join(dir, "blobs")
+		o.Blobs.Directory = blobDir
 	}
-	if err := d.hasRoom(ctx, o); err != nil {
+
+	err = d.hasRoom(ctx, o)
+	if errors.Is(err, unix.ENOSPC) && at.TID != 0 && removeTree(blobDir) == nil { // the blobs of the first may take it
+		err = d.hasRoom(ctx, o)
+	}
+	if err != nil {
 		return m, err
 	}
 	start, r := time.Now(), newRecovery(o, d.Scratch)
@@ -198,31 +216,44 @@ func (d *drill) recover(ctx context.Context, at Moment) (m repository.DrilledMom
 	m = repository.DrilledMoment{Chain: res.Chain, LastTime: res.LastTime, Transactions: res.Transactions,
 		Blobs: res.Blobs, BlobBytes: res.BlobBytes, LackingBlobs: res.LackingBlobs,
 		Seconds: time.Since(start).Seconds()}
-	f, closer, err := filestorage.Open(o.Output)
+
+	// No check reads a blob, so the last recovery's are removed meanwhile. What stays goes with the directory.
+	isNewest := at == Moment{}
+	var removal sync.WaitGroup
+	defer removal.Wait()
+	if !isNewest || d.earlier(ctx, res.LastTID).TID == 0 {
+		removal.Go(func() { _ = removeTree(blobDir) })
+	}
+	err = d.check(ctx, r, isNewest, &m)
+	return m, err
+}
+
+// check checks the result of a recovery, and completes the moment.
+func (d *drill) check(ctx context.Context, r *recovery, isNewest bool, m *repository.DrilledMoment) error {
+	f, closer, err := filestorage.Open(r.Output)
 	if err != nil {
-		return m, err
+		return err
 	}
 	defer closer.Close()
-	report, err := f.CheckFile(ctx, nil)
+	report, current, err := f.CheckCurrent(ctx, nil)
 	if err != nil {
-		return m, fault.New(nil, "the Data.fs that was backed up is damaged").Because(err).
+		return fault.New(nil, "the Data.fs that was backed up is damaged").Because(err).
 			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Text("run zodbrepl check-fs on the master")))
 	}
 	m.Objects = int64(report.Objects)
-	if err := checkIndex(f, o.Output+".index", report); err != nil {
-		return m, err
+	if err := checkIndex(f, r.Output+".index", report); err != nil {
+		return err
 	}
 	if m.Boundary, err = repository.BoundaryOf(f, report.End, report.LastTID); err != nil {
-		return m, err
+		return err
 	}
-	if err := d.compare(f, r.increments, &m); err != nil {
-		return m, err
+	if err := d.compare(f, r.increments, m); err != nil {
+		return err
 	}
-	isNewest := at == Moment{}
-	if err := d.examine(ctx, f, isNewest, &m); err != nil {
-		return m, err
+	if err := d.examine(ctx, objects.StateOf(f, report.End, current), isNewest, m); err != nil {
+		return err
 	}
-	return m, d.open(ctx, o.Output, isNewest, &m)
+	return d.open(ctx, r.Output, isNewest, m)
 }
 
 // hasRoom fails unless the scratch directory has room for a recovery, and a tenth more for the index and what else

@@ -13,8 +13,8 @@ import (
 
 // examine examines the objects of a recovered Data.fs. Only those of the newest moment can be a fault: the master may
 // have repaired an object since an earlier one.
-func (d *drill) examine(ctx context.Context, f *filestorage.File, isNewest bool, m *repository.DrilledMoment) error {
-	report, err := objects.Check(ctx, f, m.Position, objects.Options{})
+func (d *drill) examine(ctx context.Context, state *objects.State, isNewest bool, m *repository.DrilledMoment) error {
+	report, err := state.Check(ctx, objects.Options{})
 	m.Examined, m.Unexamined, m.Unreadable, m.Missing = report.Examined, report.Unexamined, report.Unreadable,
 		report.Missing
 	if err != nil || !isNewest {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -39,7 +40,37 @@ func MakeScratch(parent, command string) (dir string, remove func() error, err e
 	if err != nil {
 		return "", nil, busy
 	}
-	return dir, func() error { return errors.Join(os.RemoveAll(dir), lock.Close()) }, nil
+	return dir, func() error { return errors.Join(removeTree(dir), lock.Close()) }, nil
+}
+
+// removalJobs is how many directories are removed at once. Each removal waits for the disk most of the time.
+const removalJobs = 16
+
+// removeTree is os.RemoveAll for a tree of many small directories, such as a blob directory.
+func removeTree(dir string) error {
+	slots := make(chan struct{}, removalJobs)
+	var remove func(dir string) error
+	remove = func(dir string) error {
+		entries, _ := os.ReadDir(dir) // RemoveAll reports what is wrong
+		var below sync.WaitGroup
+		for _, e := range entries {
+			if !e.IsDir() {
+				continue
+			}
+			select {
+			case slots <- struct{}{}:
+				below.Go(func() {
+					_ = remove(filepath.Join(dir, e.Name()))
+					<-slots
+				})
+			default:
+				_ = remove(filepath.Join(dir, e.Name()))
+			}
+		}
+		below.Wait()
+		return os.RemoveAll(dir)
+	}
+	return remove(dir)
 }
 
 func unusableScratch(dir string, err error) *fault.Error {
