@@ -30,6 +30,9 @@ type SnapshotOptions struct {
 	Progress backend.Progress
 	// Announce is called before a chain is read, with the space that it takes in Scratch, in bytes. May be nil.
 	Announce func(chain repository.Stamp, size int64)
+	// AnnounceSearch is called once before the earlier chains are read, with their number and the bytes of their
+	// Data.fs. A search may end before the last one. May be nil.
+	AnnounceSearch func(chains int, size int64)
 	// Seen, unless it is nil, skips the chains that earlier calls have given in whole.
 	Seen *Seen
 	// Earlier continues with the earlier chains for any moment, not only for the newest one.

@@ -125,6 +125,7 @@ func (s *chainSearch) enqueueOthers(ctx context.Context) {
 // readQueue reads chains until use has enough. It continues after a failure of another copy than Source.
 func (s *chainSearch) readQueue(ctx context.Context) error {
 	s.enqueueOthers(ctx)
+	s.announce()
 	for len(s.queue) > 0 && !s.isDone {
 		c := s.queue[0]
 		s.queue = s.queue[1:]
@@ -150,6 +151,24 @@ func (s *chainSearch) readQueue(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// announce tells how much of the queue is still to be read. A chain that several copies have counts once.
+func (s *chainSearch) announce() {
+	if s.isDone || s.AnnounceSearch == nil {
+		return
+	}
+
+	sizes, total := map[repository.Stamp]int64{}, int64(0)
+	for _, c := range s.queue {
+		isKnown := s.Seen.has(c.Last()) || s.Beside != nil && continues(s.Beside, c.Increments)
+		if more := c.Last().End - sizes[c.Stamp]; more > 0 && !isKnown {
+			sizes[c.Stamp], total = c.Last().End, total+more
+		}
+	}
+	if len(sizes) > 0 {
+		s.AnnounceSearch(len(sizes), total)
+	}
 }
 
 // read calls use with the increments of a recovery, unless it has had their transactions.

@@ -27,6 +27,8 @@ func duCommand() *app.Command {
 		Text: `Lists the largest folders and items, classes or users, with their blobs. It
 separates current data from what a pack would free: old revisions, and the
 garbage that deleted objects have become. It reads the whole database.
+Without PATH it also shows what else fills the disk: blobs that no record
+names, and the files that the last pack has kept.
 
 --since counts only what was written after a moment, and so shows what grew.`,
 		Example: "zodbrepl du /Plone --since '1 week ago' -f /srv/zeo/Data.fs",
@@ -70,6 +72,7 @@ func printUsage(w io.Writer, t *ui.Table, u browse.Usage) {
 	if u.Since != 0 {
 		plain.Fprintf(w, "written since %s:\n", ui.LocalTime(u.Since.Time().Add(time.Microsecond)))
 	}
+	users := render.NewUsers(u.Logins, t.IsTerminal)
 	t.IsRight, t.KeepsLast = []int{0, 1, 2, 3}, true
 	t.Add("SIZE", "# CURRENT", "= OLD", ". GARBAGE", "", strings.ToUpper(u.By))
 	row := func(s browse.Space, name string) {
@@ -78,7 +81,7 @@ func printUsage(w io.Writer, t *ui.Table, u browse.Usage) {
 	}
 	row(u.Total, "(total)")
 	for _, g := range u.Groups {
-		row(g, graph.Typable(g.Name))
+		row(g, graph.Typable(users.Text(g.Name)))
 	}
 	if t.Flush(); u.GroupCount > len(u.Groups) {
 		plain.Fprintf(w, "and %d more; --top lists more\n", u.GroupCount-len(u.Groups))
@@ -89,6 +92,19 @@ func printUsage(w io.Writer, t *ui.Table, u browse.Usage) {
 		plain.Fprintf(w, "; a pack that keeps no history would free %s", units.Bytes(*u.Freed))
 	}
 	fmt.Fprintln(w)
+	for _, l := range u.Leftovers {
+		plain.Fprintf(w, "besides that, %s in %s: %s\n", units.Bytes(l.Size), l.Path, leftoverText(l))
+	}
+}
+
+func leftoverText(l browse.Leftover) string {
+	switch l.Kind {
+	case browse.UnnamedBlobs:
+		return fault.Count(l.Files, "file") + " that no record names"
+	case browse.OldBlobs:
+		return fault.Count(l.Files, "file") + " that the last pack has removed"
+	}
+	return "the database before the last pack"
 }
 
 // spaceBar draws a space as its share of a total.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 	"path/filepath"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -36,18 +35,20 @@ without blobs to a temporary file in --scratch, if that has the free space.
 
 PATH begins at the root's Application, or at the root if there is none. It
 leads through attributes, persistent mappings, BTrees and Plone's folders. If
-it is wrong, the error lists the nearest names.
+it is wrong, the error lists the nearest names. It may also be an address
+from the browser.
 
 If references lead from the object to one of its containers, the export would
 have the whole container. Then export shows the references, and writes
 nothing. --cut-parents exports the object alone, and lists what to set after
 the import. For a file or a text as itself, use dump.`,
-		Example:  "zodbrepl export -r /var/backups/zodb --path /Plone/news -o news.zexp",
-		Codes:    []int{4, 5, 6, 75},
-		Usual:    "repository path output at",
-		Use:      site.Examines | site.Decrypts,
-		Is:       app.Portable,
-		Settings: "repository blobs jobs scratch" + app.PlaceSettings,
+		Example:   "zodbrepl export /Plone/news -o news.zexp -r /var/backups/zodb",
+		Arguments: []string{"[PATH]"},
+		Codes:     []int{4, 5, 6, 75},
+		Usual:     "repository path output at",
+		Use:       site.Examines | site.Decrypts,
+		Is:        app.Portable,
+		Settings:  "repository blobs jobs scratch" + app.PlaceSettings,
 		Unused: []app.Unused{
 			unusedWithData,
 			{Options: "with-parents", Why: "cannot be used with --cut-parents",
@@ -82,17 +83,19 @@ func (o *exportOptions) Flags() []cli.Flag {
 
 // request returns what the options say about the object and the output.
 func (o *exportOptions) request() (e export.Options, err error) {
-	e = export.Options{Scratch: o.scratch, Blobs: o.Blobs, Path: strings.TrimSpace(o.path), Output: o.output,
+	e = export.Options{Scratch: o.scratch, Blobs: o.Blobs, Output: o.output,
 		WithParents: o.withParents, CutParents: o.cutParents, SkipMissingBlobs: o.skipMissingBlobs, DryRun: o.DryRun,
 		Jobs: o.Jobs}
-	switch e.OID, err = o.object(); {
+	e.OID, err = o.object()
+	e.Path = o.path
+	switch {
 	case o.Repository == "" && o.Data == "":
 		return e, fault.New(fault.Usage, "export: --repository or --data is required")
-	case e.Path == "" && o.oid == "" && o.removedIn == "":
-		return e, fault.New(fault.Usage, "export: --path, --oid or --removed-in is required").
-			Remedy("name the object, for example with --path /Plone/news")
 	case err != nil:
 		return e, err
+	case e.Path == "" && o.oid == "" && o.removedIn == "":
+		return e, fault.New(fault.Usage, "export: PATH, --oid or --removed-in is required").
+			Remedy("name the object, for example /Plone/news")
 	case o.output == "-" || o.output == "" && !o.DryRun:
 		return e, fault.New(fault.Usage, "export: --output must name a file").Remedy("name the file: -o FILE.zexp")
 	case o.removedIn != "":

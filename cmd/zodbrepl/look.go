@@ -17,6 +17,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/moment"
@@ -29,11 +30,14 @@ import (
 // lookText ends the help of each command that looks inside a database.
 const lookText = `
 
-PATH begins above the site, as in /Plone/news. With a configuration, the
-command reads the live Data.fs if that has the recovery point. Otherwise it
-recovers a chain without its blobs to a temporary file in --scratch. It locks
-nothing, and runs no code of the database. If something cannot be read, it
-reports that with the rest, and exits with code 4 for damage, else 1.`
+PATH begins above the site, as in /Plone/news. It may also be an address from
+the browser, the name of a blob's file, or an oid such as 0x2a.
+
+With a configuration, the command reads the live Data.fs if that has the
+recovery point. Otherwise it recovers a chain without its blobs to a
+temporary file in --scratch. It locks nothing, and runs no code of the
+database. If something cannot be read, it reports that with the rest, and
+exits with code 4 for damage, else 1.`
 
 // lookCommand completes the definition of such a command.
 func lookCommand(c *app.Command) *app.Command {
@@ -80,14 +84,24 @@ func (o *objectOptions) sinceFlag(usage string) cli.Flag {
 	return app.TextFlag(&o.since, "since", "", usage+" after `MOMENT`: a tid, or the beginning of a time")
 }
 
-// object checks the path, and returns the oid or nil.
+// object takes the path from the argument or the option and checks it, and returns the oid or nil.
 func (o *objectOptions) object() (*filestorage.OID, error) {
-	switch o.path = strings.TrimSpace(o.path); {
-	case strings.Contains(o.path, "://"):
-		return nil, fault.New(fault.Usage, "%s: the path %q is a URL", o.Command, plain.WithoutPassword(o.path)).
+	if argument := cmp.Or(o.Arguments...); argument != "" && o.path != "" || argument+o.path != "" && o.oid != "" {
+		return nil, fault.New(fault.Usage, "%s: give only one of PATH, --path and --oid", o.Command).
+			Remedy("a path with spaces needs quotes; give a Data.fs with --data")
+	}
+	o.path, o.Arguments = strings.TrimSpace(cmp.Or(o.path, cmp.Or(o.Arguments...))), nil
+
+	switch beforeQuery, _, _ := strings.Cut(o.path, "?"); {
+	case strings.Contains(beforeQuery, "://") && !graph.IsURL(o.path):
+		return nil, fault.New(fault.Usage, "%s: the path %q is a URL, and not that of a page", o.Command,
+			plain.WithoutPassword(o.path)).
 			Remedy("give the path in the database, which begins with the id of the site: /Plone/news")
 	case o.oid == "":
 		return nil, nil
+	}
+	if oid, ok := graph.ParseMarkedOID(strings.TrimSpace(o.oid)); ok {
+		return &oid, nil
 	}
 	oid, err := filestorage.ParseOID(strings.ToLower(strings.TrimSpace(o.oid)))
 	if err != nil {
@@ -98,11 +112,6 @@ func (o *objectOptions) object() (*filestorage.OID, error) {
 
 // lookRequest returns all of a request but its source and its moment.
 func (o *objectOptions) lookRequest(p *ui.StepProgress) (r browse.Request, err error) {
-	names := slices.DeleteFunc(append([]string{o.path, o.oid}, o.Arguments...), func(s string) bool { return s == "" })
-	if len(names) > 1 {
-		return r, fault.New(fault.Usage, "%s: give only one of PATH, --path and --oid", o.Command)
-	}
-	o.path = cmp.Or(o.path, cmp.Or(o.Arguments...))
 	r = p.Request()
 	r.OID, err = o.object()
 	r.Path, r.IsExact, r.Scratch, r.Blobs, r.Jobs = o.path, o.at != "", o.scratch, o.Blobs, o.Jobs
@@ -149,7 +158,7 @@ func (o *objectOptions) look(ctx context.Context, p *ui.StepProgress, isSearch b
 		if o.Data = r.Data; r.Data == "" {
 			return fault.New(fault.Usage, "%s: --repository or --data is required", o.Command)
 		}
-		r.Blobs = cmp.Or(o.Blobs, o.blobsOfData())
+		r.Blobs, r.IsBlobsGuessed = cmp.Or(o.Blobs, o.blobsOfData()), o.Blobs == ""
 		return o.withFile(ctx, p.Out, run)
 	}
 	v, err := o.ReadMoment(ctx, o.at, p.Out)

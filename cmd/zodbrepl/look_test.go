@@ -154,3 +154,30 @@ func TestTheCommandForAnItemOfARenamedFolderExportsThatItem(t *testing.T) {
 	require.Contains(t, s.run(0, line), "(oid 0x3,")
 	require.Contains(t, s.run(2, "dump /old/a.pdf -o repo"), "in the repository itself")
 }
+
+func TestATerminalGetsContentFirstAndLoginsInPlaceOfUUIDs(t *testing.T) {
+	const id = "0123456789abcdef0123456789abcdef"
+	const site, tree, users, source, logins filestorage.OID = 10, 11, 12, 13, 14
+	s := newContentSite(t, "directory")
+	_, err := s.g.Commit("Plone "+id, "", graphtest.Mapping(0, "Application", docsOID),
+		graphtest.Item(docsOID, "Plone", site), graphtest.Item(site, "_tree", tree),
+		graphtest.SmallTree(tree, "acl_users", users, "welcome", pageOID),
+		graphtest.Item(pageOID, "portal_type", "Document"), graphtest.Item(users, "source_users", source),
+		graphtest.Item(source, "_userid_to_login", logins), graphtest.SmallTree(logins, id, "anna"))
+	require.NoError(t, err)
+
+	require.Regexp(t, `(?s)\nacl_users .*\nwelcome .* Plone `+id+`\n.*has the login anna\n`, s.run(0, "ls /Plone"))
+	require.NoError(t, checkJSON("ls", []byte(s.run(0, "ls /Plone --json"))))
+	for line, want := range map[string]string{
+		"ls /Plone":                     `(?s)\nwelcome .* Plone anna.*\nacl_users `,
+		"show /Plone/welcome --history": `(?s)by Plone anna.* Plone anna `,
+		"du --by user":                  ` Plone anna`,
+	} {
+		tty, shown := terminal(t)
+		code := run(strings.Fields("zodbrepl "+line+" -f "+s.data), tty, &bytes.Buffer{})
+		text := shown()
+		require.Zero(t, code, text)
+		require.Regexp(t, want, text)
+		require.NotContains(t, text, id)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
@@ -102,6 +103,7 @@ func (l lostWork) print(w io.Writer, limit int) {
 	if l.Items != nil || !l.IsPartial {
 		printChangedItems(w, l.Items, limit)
 	}
+	render.NewUsers(l.Logins, false).PrintNotes(w)
 	if l.IsPartial {
 		plain.Fprintf(w, "not all changed items could be named: %s\n", l.Problems[len(l.Problems)-1])
 	}

@@ -25,6 +25,7 @@ func lsCommand() *app.Command {
 		Usage: "list a folder of the site as it is or was, or what was deleted",
 		Text: `Lists the items in a folder, with their type, their title, the size of their
 files, and who changed them last. For the backups themselves, use list.
+At a terminal, the content of a site comes before its tools.
 
 --deleted lists what was removed anywhere below the folder, the last first,
 each with the command that exports it. It reads the earlier chains of all
@@ -60,6 +61,7 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 			l, err = browse.Removed(ctx, r)
 			return err
 		}
+		r.HasToolsLast = ui.IsTerminal(out.Stdout) && !out.JSON
 		l, err = browse.List(ctx, r, func(a *browse.Answer, some []browse.Item) error {
 			progress.End()
 			return items.print(a, some)
@@ -79,7 +81,9 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	for i, r := range l.Removed {
 		l.Removed[i].Command = o.suggest(advisor, restoring(r), r.Origin)
 	}
-	return render.ReportAnswer(out, l, &l.Answer, func(w io.Writer, _ *ui.Table) { printRemovals(w, l.Removed) })
+	return render.ReportAnswer(out, l, &l.Answer, func(w io.Writer, t *ui.Table) {
+		printRemovals(w, l.Removed, render.NewUsers(l.Logins, t.IsTerminal))
+	})
 }
 
 // itemPrinter prints a listing in parts: a BTree may have millions of items.
@@ -106,8 +110,9 @@ func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
 		return err
 	}
 	t := p.out.NewTable()
+	users := render.NewUsers(a.Logins, t.IsTerminal)
 	if t.IsRight = []int{2}; isFirst {
-		render.PrintMoment(t.W, a)
+		render.PrintMoment(t.W, a, users)
 		t.Add("NAME", "TYPE", "SIZE", "CHANGED", "BY", "TITLE")
 	}
 	for _, item := range items {
@@ -116,7 +121,7 @@ func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
 			name += "/"
 		}
 		if c := item.LastChange; c != nil {
-			changed, user = ui.LocalTime(c.Time), cmp.Or(c.User, "-")
+			changed, user = ui.LocalTime(c.Time), cmp.Or(users.Text(c.User), "-")
 		}
 		t.Add(name, cmp.Or(item.Type, "(unreadable)"), render.SizeText(item.Size), changed, user, item.Title)
 	}
@@ -131,7 +136,7 @@ func (p *itemPrinter) end(l browse.Listing) error {
 				fmt.Fprintln(w)
 				lostWork{Work: l.Lost}.print(w, len(l.Lost.Items))
 			}
-			render.PrintCaveats(w, &l.Answer)
+			render.PrintCaveats(w, &l.Answer, render.NewUsers(l.Logins, ui.IsTerminal(p.out.Stdout)))
 		})
 	}
 	var text bytes.Buffer
@@ -161,16 +166,16 @@ func restoring(r browse.Removal) fault.Command {
 	return c.With("--at", at, "-o", browse.SafeFileName(r.Name, "-"+oid[2:]+".zexp"))
 }
 
-func printRemovals(w io.Writer, all []browse.Removal) {
+func printRemovals(w io.Writer, all []browse.Removal, users render.Users) {
 	for _, r := range all {
 		plain.Fprintf(w, "%s (%s)\n", graph.Typable(cmp.Or(r.Path, r.Name)), typeAndTitle(r.Item))
 		switch {
 		case r.IsMoved:
-			plain.Fprintf(w, "  left this folder at %s, and still exists; to find it:\n", render.ChangeText(r.By))
+			plain.Fprintf(w, "  left this folder at %s, and still exists; to find it:\n", users.Change(r.By))
 		case r.By.TID == 0:
 			plain.Fprintf(w, "  removed after %s; it is not known when or by whom\n", ui.LocalTIDTime(r.LastTID))
 		default:
-			plain.Fprintf(w, "  removed at %s\n", render.ChangeText(r.By))
+			plain.Fprintf(w, "  removed at %s\n", users.Change(r.By))
 		}
 		plain.Fprintf(w, "  %s\n", r.Command)
 	}

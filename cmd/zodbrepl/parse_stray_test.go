@@ -29,9 +29,6 @@ func TestStrayWordsAreGivenToTheirOption(t *testing.T) {
 		require.Contains(t, refusal(typed), "a value with spaces needs quotes: zodbrepl "+want+"\n")
 	}
 	for typed, want := range map[string]string{
-		"export -o t.zexp /Plone/news":                 "export -o t.zexp --path /Plone/news",
-		"export -o t.zexp --at yesterday /Plone/news":  "export -o t.zexp --at yesterday --path /Plone/news",
-		"export --oid 0x2a -o t.zexp Data.fs":          "export --oid 0x2a -o t.zexp --data Data.fs",
 		"backup --name upgrade Data.fs":                "backup --name upgrade --data Data.fs",
 		"recover --at=yesterday 14:00 -o x.fs":         "recover '--at=yesterday 14:00' -o x.fs",
 		"inspect --from today Data.fs --to today 9:00": "inspect --from today --to 'today 9:00' Data.fs",

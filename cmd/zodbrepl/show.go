@@ -22,14 +22,15 @@ func showCommand() *app.Command {
 		Name:  "show",
 		Usage: "show the attributes, history or referrers of an object",
 		Text: `Prints the attributes of an object. Long values are shortened; dump --field
-writes a whole text.
+writes a whole text. For a page of Volto, it also prints the text.
 
 --history lists its revisions, the last first, with the user and the changed
 attributes. It reads the earlier chains of all copies for the time before
 the last pack; --since ends that search.
 
 --referrers lists the objects that refer to it, and its path from the root.
-This reads every object of the database.`,
+This reads every object of the database. It also works for the oid of an
+object that is missing, as in a POSKeyError.`,
 		Example: "zodbrepl show /Plone/news/item --history -r /var/backups/zodb",
 		Usual:   "repository data at history referrers",
 		Unused: []app.Unused{
@@ -73,7 +74,7 @@ func runShow(ctx context.Context, o *showOptions, out *ui.Console) error {
 	return render.ReportAnswer(out, res, &res.Answer, func(w io.Writer, t *ui.Table) {
 		if item := res.Item; item.LastChange != nil {
 			plain.Fprintf(w, "%s (oid %#x, %s)\nlast changed at %s\n\n", typeAndTitle(item), uint64(item.OID),
-				item.Class, render.ChangeText(*item.LastChange))
+				item.Class, render.NewUsers(res.Logins, t.IsTerminal).Change(*item.LastChange))
 		}
 		t.KeepsLast = true
 		details(t, res)
@@ -84,9 +85,17 @@ func printAttributes(t *ui.Table, o browse.Object) {
 	for _, a := range o.Attributes {
 		t.Add(a.Name, a.Value)
 	}
+	t.Flush()
+	if o.Paragraphs != nil {
+		plain.Fprintf(t.W, "\nthe text of the page:\n")
+	}
+	for _, paragraph := range o.Paragraphs {
+		plain.Fprintf(t.W, "  %s\n", strings.Join(strings.Fields(paragraph), " "))
+	}
 }
 
 func printRevisions(t *ui.Table, o browse.Object) {
+	users := render.NewUsers(o.Logins, t.IsTerminal)
 	t.Add("TIME", "TRANSACTION", "BY", "CHANGED")
 	for _, r := range o.Revisions {
 		changed := cmp.Or(strings.Join(r.Changed, ", "), "(nothing)")
@@ -98,7 +107,7 @@ func printRevisions(t *ui.Table, o browse.Object) {
 		if r.At != r.TID {
 			changed += "; to read it, give --at " + r.At.String()
 		}
-		t.Add(ui.LocalTime(r.Time), r.TID, cmp.Or(r.User, "-"), changed)
+		t.Add(ui.LocalTime(r.Time), r.TID, cmp.Or(users.Text(r.User), "-"), changed)
 	}
 }
 

@@ -25,6 +25,10 @@ type Request struct {
 	OID  *filestorage.OID // in place of Path
 	// Since leaves out the transactions up to this one, of a question about a period.
 	Since filestorage.TID
+	// IsBlobsGuessed reports that nobody has said that the blob directory is that of the Data.fs.
+	IsBlobsGuessed bool
+	// HasToolsLast makes List pass on the tools of a site after its content.
+	HasToolsLast bool
 	// Count gets the progress of a walk, in objects. May be nil.
 	Count func(done, total int64)
 }
@@ -48,8 +52,10 @@ type Answer struct {
 	IsPartial bool     `json:"is_partial"`
 	Problems  []string `json:"problems"` // the first ones
 	Warnings  []string `json:"warnings"`
+	Logins    Logins   `json:"logins,omitempty"`
 
-	worst error
+	worst  error
+	logins loginSearch
 }
 
 // Change is a transaction.
@@ -104,16 +110,8 @@ func metaText(b []byte) string {
 func (a *Answer) change(t filestorage.Transaction) Change {
 	user, description, _, err := t.Meta()
 	a.problem("", err)
+	a.addLogin(metaText(user), &t)
 	return Change{t.TID, t.TID.Time(), metaText(user), metaText(description)}
-}
-
-// lastChange returns the transaction of the newest record that a walk has read.
-func (a *Answer) lastChange(w *graph.Walk) Change {
-	t, err := w.File().TransactionAt(int64(w.LastRecord().TxnPos))
-	if a.problem("", err); err != nil {
-		return Change{}
-	}
-	return a.change(t)
 }
 
 func tidText(tid filestorage.TID) string {

@@ -62,9 +62,9 @@ func Dump(ctx context.Context, r Request, o DumpOptions) (Dumped, error) {
 	s := newSearch(r, &d.Answer)
 	s.goesOn = true
 	err := s.once(ctx, func(f *timeline.File, found *graph.Found) error {
-		d.file, d.view, d.isZope = f, found.View, found.IsZope
+		d.file, d.view, d.isZope, d.downloaded = f, found.View, found.IsZope, s.name.Field
 		item := itemAt(found)
-		item.Name, item.Path = cmp.Or(item.Name, fmt.Sprintf("oid-%x", uint64(item.OID))), d.Name()
+		item.Name, item.Path = cmp.Or(item.Name, oidName(item.OID)), d.Name()
 		return d.run(ctx, item, isInto)
 	})
 	return d.Dumped, err
@@ -91,17 +91,18 @@ func checkOutput(r Request, output string, isInto bool) error {
 
 type dump struct {
 	Dumped
-	options  DumpOptions
-	meter    meter
-	count    func(done, total int64)
-	visited  int64
-	unlisted error // why the last blobs were not looked up
-	file     *timeline.File
-	view     graph.View
-	isZope   bool
-	out      *stagedOutput
-	seen     filestorage.Index
-	pending  []task // of blobs, which are looked up together
+	options    DumpOptions
+	meter      meter
+	count      func(done, total int64)
+	visited    int64
+	unlisted   error // why the last blobs were not looked up
+	file       *timeline.File
+	view       graph.View
+	isZope     bool
+	downloaded string // the field in an address from a browser
+	out        *stagedOutput
+	seen       filestorage.Index
+	pending    []task // of blobs, which are looked up together
 }
 
 // task is a file to write.
@@ -123,7 +124,7 @@ func newTask(item Item, f content.File, isMain bool, dir string) task {
 }
 
 func (d *dump) run(ctx context.Context, item Item, isInto bool) (err error) {
-	c := d.read(d.view.Walk(ctx), &item, d.isZope)
+	c := d.readItem(ctx, &item)
 	if c == nil {
 		return d.worst
 	}
@@ -164,6 +165,15 @@ func (d *dump) run(ctx context.Context, item Item, isInto bool) (err error) {
 	return d.out.Publish(ctx, name)
 }
 
+// readItem is Answer.read, and names the attributes that may have further files.
+func (d *dump) readItem(ctx context.Context, item *Item) *content.Item {
+	c := d.read(ctx, d.view, item, d.isZope, content.Thorough)
+	if !item.IsTool { // that is named as skipped
+		d.warnOfOmissions(item.Path, c)
+	}
+	return c
+}
+
 // choose returns the file that is meant. isFile is false for a directory.
 func (d *dump) choose(ctx context.Context, c *content.Item) (f content.File, isFile bool, err error) {
 	isFolder := d.Output != "" && d.isFolder(ctx, c)
@@ -173,6 +183,10 @@ func (d *dump) choose(ctx context.Context, c *content.Item) (f content.File, isF
 		}
 		return f, isFile, err
 	}
+	files := c.AllFiles()
+	if i := slices.IndexFunc(files, func(f content.File) bool { return f.Field == d.downloaded }); i >= 0 {
+		return files[i], true, nil
+	}
 	i := slices.IndexFunc(c.Files, func(f content.File) bool { return f.HasExtension(filepath.Ext(d.Output)) })
 	switch {
 	case i < 0 && isFolder:
@@ -181,13 +195,13 @@ func (d *dump) choose(ctx context.Context, c *content.Item) (f content.File, isF
 		return f, false, fault.New(nil, "%s", d.Name()).Because(c.Unread).Keeping("nothing was written")
 	case c.Files == nil && d.isFolder(ctx, c):
 		return f, false, fault.New(fault.Usage, "%s is a folder", d.Name()).Remedy("name a new directory with -o")
-	case c.Files == nil:
+	case len(files) == 0:
 		return f, false, d.noFile(c, "it does not have "+d.wanted())
-	case !c.HasMainFile():
+	case len(files) > 1 && !c.HasMainFile():
 		return f, false, d.noFile(c, "it has several files")
 	}
-	f = c.Files[max(i, 0)]
-	for _, other := range c.Files {
+	f = files[max(i, 0)]
+	for _, other := range files {
 		if other.Field != f.Field {
 			d.warn("it also has --field %s: %s", fault.Quote(other.Field), other)
 		}
@@ -217,7 +231,8 @@ func (d *dump) wanted() string {
 // noFile returns an error that lists the fields, the files first and then the longest strings.
 func (d *dump) noFile(c *content.Item, why string) error {
 	fields, next := slices.Collect(c.Fields), fault.Text("choose a field:")
-	slices.SortStableFunc(fields[len(c.Files):], func(a, b content.File) int { return cmp.Compare(b.Size, a.Size) })
+	others := fields[len(c.AllFiles()):]
+	slices.SortStableFunc(others, func(a, b content.File) int { return cmp.Compare(b.Size, a.Size) })
 	for _, f := range fields[:min(len(fields), 20)] {
 		if next = fault.Stepf("%s\n--field %s", next, fault.Text(plain.Line(fault.Quote(f.Field)))); f.Size >= 0 {
 			next = fault.Stepf("%s  (%s)", next, fault.Text(units.Bytes(f.Size)))
@@ -254,12 +269,12 @@ func (d *dump) member(ctx context.Context, item Item, dir string, depth int) err
 	if d.visited++; d.count != nil && d.visited%256 == 0 {
 		d.count(d.visited, max(d.visited+1, int64(d.view.Slots())))
 	}
-	c := d.read(d.view.Walk(ctx), &item, d.isZope)
+	c := d.readItem(ctx, &item)
 	switch {
 	case c == nil:
 		return nil
 	case !d.isFolder(ctx, c):
-		if d.filesOf(c) != nil || c.Unread != nil {
+		if len(d.filesOf(c)) > 0 || c.Unread != nil {
 			break
 		}
 		if d.SkippedCount++; d.SkippedCount <= listed {
@@ -282,7 +297,7 @@ func (d *dump) member(ctx context.Context, item Item, dir string, depth int) err
 // filesOf returns the files of an item in a directory.
 func (d *dump) filesOf(c *content.Item) []content.File {
 	if d.options.Field == "" {
-		return c.Files
+		return c.AllFiles()
 	}
 	if f, ok := c.Field(d.options.Field); ok {
 		return []content.File{f}

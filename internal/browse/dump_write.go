@@ -18,7 +18,8 @@ import (
 func (d *dump) add(ctx context.Context, item Item, c *content.Item, dir string) error {
 	files := d.filesOf(c)
 	for i, f := range files {
-		t := newTask(item, f, c.Unread == nil && (len(files) == 1 || i == 0 && c.HasMainFile()), dir)
+		isOnlyField := len(files) == 1 && (d.options.Field != "" || c.Listed == nil)
+		t := newTask(item, f, c.Unread == nil && (isOnlyField || i == 0 && c.HasMainFile()), dir)
 		if f.IsBlob() {
 			d.pending = append(d.pending, t)
 		} else if err := d.writeOrNote(ctx, t, nil); err != nil {

@@ -143,7 +143,7 @@ func (h *history) notePredecessor(ctx context.Context, v graph.View) {
 
 // state returns the digests of the object, nil if it cannot be read, and the newest of its records.
 func (h *history) state(w *graph.Walk) (map[string]uint64, filestorage.Record, error) {
-	c, err := content.Read(w, h.OID, h.isZope)
+	c, err := content.Read(w, h.OID, h.isZope, content.Thorough)
 	if errors.Is(err, graph.ErrMissing) || errors.Is(err, context.Canceled) {
 		return nil, filestorage.Record{}, err
 	} else if h.problem(h.Path, err); err != nil {
@@ -155,6 +155,10 @@ func (h *history) state(w *graph.Walk) (map[string]uint64, filestorage.Record, e
 			Remedy("ls --deleted lists the objects that were removed"))
 	}
 	h.problem(h.Path, c.Unread)
+	h.warnOfOmissions(h.Name(), c)
+	if c.IsSite() {
+		h.warn("changes within %s, the site's registries of its items, are left out", graph.Utilities)
+	}
 	return c.Digests(), w.LastRecord(), nil
 }
 

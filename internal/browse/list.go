@@ -11,6 +11,7 @@ import (
 	"zodbrepl/internal/browse/content"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
+	"zodbrepl/internal/fault"
 )
 
 // Item is an object as a listing shows it.
@@ -26,6 +27,7 @@ type Item struct {
 	Size       *int64  `json:"size_bytes,omitempty"`
 	LastChange *Change `json:"changed_by,omitempty"`
 	Problem    string  `json:"problem,omitempty"`
+	IsTool     bool    `json:"-"` // an object of Zope that has no file and is no content of Plone
 
 	unsized []blob.ID // blobs that Size does not have yet
 }
@@ -41,14 +43,15 @@ type Listing struct {
 	Lost *Work `json:"lost_work,omitempty"`
 }
 
-// batchSize is how many items are in memory at once.
+// batchSize is how many items are in memory at once, besides as many tools.
 const batchSize = 5000
 
 // List calls each with the members of a container, some at a time, or else with the object itself.
 func List(ctx context.Context, r Request, each func(*Answer, []Item) error) (l Listing, err error) {
 	r.UsesIndex = true
 	err = newSearch(r, &l.Answer).once(ctx, func(f *timeline.File, found *graph.Found) error {
-		var batch []Item
+		var batch, tools []Item
+		var cut cutItems
 		flush := func() error {
 			l.addBlobSizes(ctx, f, batch)
 			return each(&l.Answer, batch)
@@ -70,15 +73,22 @@ func List(ctx context.Context, r Request, each func(*Answer, []Item) error) (l L
 			if m.IsValue {
 				item.Type = "(plain value)"
 			} else if !m.Foreign {
-				l.read(found.View.Walk(ctx), &item, found.IsZope)
+				cut.add(l.read(ctx, found.View, &item, found.IsZope, content.Brief), item)
 			}
-			batch = append(batch, item)
+			if r.HasToolsLast && item.IsTool && len(tools) < batchSize {
+				tools = append(tools, item)
+			} else {
+				batch = append(batch, item)
+			}
 		}
+		batch = append(batch, tools...)
 		if self := itemAt(found); batch == nil {
-			if l.read(found.View.Walk(ctx), &self, found.IsZope); !self.IsContainer {
+			if c := l.read(ctx, found.View, &self, found.IsZope, content.Brief); !self.IsContainer {
 				batch = []Item{self}
+				cut.add(c, self)
 			}
 		}
+		cut.warn(&l.Answer)
 		if saved := timeline.SavedAt(r.Data); saved != nil && r.Path == "" && r.OID == nil && !r.IsExact {
 			r.Since = saved.Common
 			l.Lost = new(workIn(ctx, f.View, r))
@@ -88,19 +98,51 @@ func List(ctx context.Context, r Request, each func(*Answer, []Item) error) (l L
 	return l, err
 }
 
+// cutItems are the items of a listing of which not all parts were read.
+type cutItems struct {
+	count int
+	names []string // the first ones
+}
+
+// add notes an item if it is one of those. c may be nil.
+func (all *cutItems) add(c *content.Item, item Item) {
+	if c == nil || c.Omissions == nil {
+		return
+	}
+	all.count++
+	if all.count <= 5 {
+		all.names = append(all.names, graph.Typable(cmp.Or(item.Name, oidName(item.OID))))
+	} else if all.count == 6 {
+		all.names = append(all.names, "...")
+	}
+}
+
+func (all *cutItems) warn(a *Answer) {
+	if all.count > 0 {
+		a.warn("not all parts of %s were read, so there may be a later change: %s", fault.Count(all.count, "item"),
+			strings.Join(all.names, ", "))
+	}
+}
+
 // nameOf returns a name also for a member whose key is none.
-func nameOf(m graph.Member) string { return cmp.Or(m.Name, fmt.Sprintf("oid-%x", uint64(m.OID))) }
+func nameOf(m graph.Member) string { return cmp.Or(m.Name, oidName(m.OID)) }
+
+func oidName(oid filestorage.OID) string { return fmt.Sprintf("oid-%x", uint64(oid)) }
 
 func itemAt(found *graph.Found) Item {
 	return Item{Name: found.Path[strings.LastIndex(found.Path, "/")+1:], Path: found.Path, OID: found.OID}
 }
 
 // read completes an item that has its name and its oid. It returns nil if the object cannot be read.
-func (a *Answer) read(w *graph.Walk, item *Item, isZope bool) *content.Item {
-	c, err := content.Read(w, item.OID, isZope)
+func (a *Answer) read(ctx context.Context, v graph.View, item *Item, isZope bool, depth content.Depth) *content.Item {
+	read := func(v graph.View) (*content.Item, error) { return content.Read(v.Walk(ctx), item.OID, isZope, depth) }
+	c, err := read(v)
 	if item.Type = ""; err == nil {
 		item.Class, item.Type, item.Title, item.IsContainer = c.Class(), c.Type(), c.Title(), c.IsContainer()
-		item.LastChange, err = new(a.lastChange(w)), c.Unread
+		item.IsTool = c.IsTool
+		item.LastChange = new(a.lastEdit(ctx, v, cmp.Or(item.Path, item.Name), c, read))
+		c.ReadListed()
+		err = c.Unread
 	}
 	if a.problem(cmp.Or(item.Path, item.Name), err); err != nil {
 		item.Problem = err.Error()
@@ -109,10 +151,11 @@ func (a *Answer) read(w *graph.Walk, item *Item, isZope bool) *content.Item {
 	if item.Class == graph.MountPoint {
 		a.warn("%s is a mount point: its objects are in another database", cmp.Or(item.Path, item.OID.String()))
 	}
-	if item.Size = new(int64); c.Files == nil {
+	files := c.AllFiles()
+	if item.Size = new(int64); len(files) == 0 {
 		*item.Size = c.RecordSize()
 	}
-	for _, f := range c.Files {
+	for _, f := range files {
 		if f.Size >= 0 {
 			*item.Size += f.Size
 		} else if f.IsBlob() {

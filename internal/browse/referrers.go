@@ -18,13 +18,16 @@ type Place struct {
 	// Path is its own, or with IsPart that of the item to which it belongs or, as garbage, has belonged.
 	Path      string `json:"path,omitempty"`
 	IsPart    bool   `json:"is_part"`
-	IsGarbage bool   `json:"is_garbage"`        // false also if that is not known
-	IsWeak    bool   `json:"is_weak,omitempty"` // of a referrer: it has only weak references to the object
+	IsGarbage bool   `json:"is_garbage"`           // false also if that is not known
+	IsWeak    bool   `json:"is_weak,omitempty"`    // of a referrer: it has only weak references to the object
+	IsMissing bool   `json:"is_missing,omitempty"` // the database has no record of it
 }
 
 // String returns the place without the oid and the class.
 func (p Place) String() string {
 	switch p.Path = graph.Typable(p.Path); {
+	case p.IsMissing:
+		return "missing from the database"
 	case p.IsGarbage && p.Path == "":
 		return "no longer in use"
 	case p.IsGarbage:
@@ -52,33 +55,80 @@ func Referrers(ctx context.Context, r Request) (o Object, err error) {
 	s := newSearch(r, &o.Answer)
 	s.acceptsDamage = true
 	err = s.once(ctx, func(f *timeline.File, found *graph.Found) error {
-		o.readItem(ctx, f, found)
-		note := func(_ graph.Slot, r graph.Record) {
-			isStrong := slices.Contains(r.References, graph.Reference{OID: o.OID})
-			if isStrong || slices.Contains(r.References, graph.Reference{OID: o.OID, Weak: true}) {
-				if o.ReferrerCount++; o.ReferrerCount <= maxReferrers {
-					o.Referrers = append(o.Referrers, Place{OID: r.OID, IsWeak: !isStrong})
-				}
-			}
+		record, err := found.View.Load(found.OID)
+		isMissing := err == nil && !record.Exists
+		if isMissing { // the Map reports that if it matters
+			o.Item = itemAt(found)
+		} else {
+			o.readItem(ctx, f, found)
 		}
-		options := graph.MapOptions{Each: note}
-		if found.Path != "" {
-			options.Within = &found.Location
-		}
-		m, err := s.makeMap(ctx, found.View, options)
+		m, err := o.findReferrers(ctx, s, found)
 		if err != nil {
 			return err
 		}
-		for slot := graph.Slot(1); int(slot) < len(m.Roles) && ctx.Err() == nil; slot++ {
-			if m.Roles[slot] == graph.Unclaimed {
-				r, err := m.Load(m.OID(slot))
-				o.problem("", err)
-				note(slot, r)
-			}
+		if isMissing && o.ReferrerCount == 0 && !m.HasUnread {
+			s.read = []string{f.Scan.Name()}
+			return s.notFound()
 		}
-		return o.place(ctx, m)
+		err = o.place(ctx, m)
+		if isMissing {
+			o.Place = &Place{OID: o.OID, IsMissing: true}
+		}
+		return err
 	})
 	return o, err
+}
+
+// strength is how one object refers to another.
+type strength uint8
+
+const (
+	none strength = iota
+	weak
+	strong
+)
+
+// findReferrers lists the oids of the referrers, those nearest to the root first, and garbage last.
+func (o *Object) findReferrers(ctx context.Context, s *search, found *graph.Found) (*graph.Map, error) {
+	refers := make([]strength, found.View.Slots())
+	note := func(slot graph.Slot, r graph.Record) {
+		if slices.Contains(r.References, graph.Reference{OID: o.OID}) {
+			refers[slot] = strong
+		} else if slices.Contains(r.References, graph.Reference{OID: o.OID, Weak: true}) {
+			refers[slot] = weak
+		}
+	}
+	options := graph.MapOptions{Each: note, Skipped: func(m *graph.Map, slot graph.Slot) {
+		r, err := m.Load(m.OID(slot))
+		o.problem("", err)
+		note(slot, r)
+	}}
+	if found.Path != "" {
+		options.Within = &found.Location
+	}
+	m, err := s.makeMap(ctx, found.View, options)
+	if err != nil {
+		return nil, err
+	}
+
+	add := func(slot graph.Slot) {
+		if refers[slot] == none {
+			return
+		}
+		o.ReferrerCount++
+		if o.ReferrerCount <= maxReferrers {
+			o.Referrers = append(o.Referrers, Place{OID: m.OID(slot), IsWeak: refers[slot] == weak})
+		}
+	}
+	for _, slot := range m.Order {
+		add(slot)
+	}
+	for slot, role := range m.Roles {
+		if role == graph.Unclaimed {
+			add(graph.Slot(slot))
+		}
+	}
+	return m, nil
 }
 
 // place completes the referrers, and adds the way: the items on it, and the parts after the last one.

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse/content"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
@@ -87,6 +88,10 @@ type removals struct {
 	// listed has for members the position of the last transaction of those in parsed that has written their entry.
 	listed, parsed filestorage.Index
 	isFull         bool
+	// items is the Map of the file; nil: it has none. isEventful is true for an object of it that has changed, or is
+	// not known, and for all on which that hangs.
+	items      *graph.Map
+	isEventful []bool
 }
 
 type identity struct {
@@ -103,13 +108,12 @@ const (
 
 func (s *removals) read(ctx context.Context, f *timeline.File, found *graph.Found) (err error) {
 	s.listed, s.parsed = filestorage.Index{}, filestorage.Index{}
-	if s.file, s.round, s.visited = f, s.round+1, 0; s.round == 1 {
-		err = s.findPresent(ctx)
-	}
+	s.file, s.round, s.visited = f, s.round+1, 0
+	err = s.survey(ctx)
 	if found != nil {
 		found = s.withPath(ctx, found)
 	} else if s.isFound && err == nil {
-		found, err = f.Newest(ctx, s.target())
+		found, err = f.Newest(ctx, s.name.Target())
 	}
 	for found != nil && err == nil {
 		s.isZope = found.IsZope
@@ -122,26 +126,60 @@ func (s *removals) read(ctx context.Context, f *timeline.File, found *graph.Foun
 	return err
 }
 
-func (s *removals) findPresent(ctx context.Context) error {
-	m, err := s.makeMap(ctx, s.file.View, graph.MapOptions{NoParts: true})
-	if err != nil {
-		return err
+// survey reads the items at the end of the file on all cores. It notes those of the first file as present, and finds
+// the items below which a visit would find nothing.
+func (s *removals) survey(ctx context.Context) (err error) {
+	s.items, s.isEventful = nil, make([]bool, s.file.Slots())
+	identities := make([]uint32, s.file.Slots())
+	o := graph.MapOptions{NoParts: true, Irregular: func(slot graph.Slot) { s.isEventful[slot] = true }}
+	o.Listing = func(slot graph.Slot, x graph.Value) {
+		identities[slot] = uint32(x.Identity())
+		s.isEventful[slot] = x.Record().Prev != 0 && x.Record().TID > s.Since
 	}
-	for slot, role := range m.Roles {
+	if s.round == 1 {
+		s.items, err = s.makeMap(ctx, s.file.View, o)
+	} else { // a visit reports what matters of an earlier file
+		s.items, _ = s.file.Map(ctx, o)
+	}
+	if s.items == nil || err != nil {
+		return cmp.Or(err, ctx.Err())
+	}
+
+	for slot, role := range s.items.Roles {
 		if role != graph.Item {
 			continue
 		}
-		if x, err := m.Walk(ctx).Object(m.OID(graph.Slot(slot))); err == nil { // else visit reports it
-			s.known.Set(x.Record().OID, x.Identity()|isPresent)
+		oid, sum := s.items.OID(graph.Slot(slot)), int64(identities[slot])
+		if s.round == 1 && sum != 0 { // else it cannot be read, and visit reports that
+			s.known.Set(oid, sum|isPresent)
+		} else if was, _ := s.known.Get(oid); int64(uint32(was)) != sum {
+			s.isEventful[slot] = true
+		}
+	}
+	for _, slot := range slices.Backward(s.items.Order) {
+		if s.isEventful[slot] {
+			s.isEventful[s.items.From[slot]] = true
 		}
 	}
 	return ctx.Err()
+}
+
+// isQuiet reports whether the survey has shown that a visit to an item of a view would find nothing.
+func (s *removals) isQuiet(v graph.View, oid filestorage.OID) bool {
+	if s.items == nil || v.End() != s.items.End() {
+		return false
+	}
+	slot := s.items.Slot(oid)
+	return s.items.Roles[slot] == graph.Item && !s.isEventful[slot]
 }
 
 // visit searches an item of a view. removal has taken it away, unless that is nil. mustBeKnown: a newer file has its
 // container, and so has seen the item, unless it was removed between the two files.
 func (s *removals) visit(ctx context.Context, v graph.View, item Item, removal *filestorage.Transaction,
 	mustBeKnown bool, depth int) {
+	if removal == nil && s.isQuiet(v, item.OID) {
+		return
+	}
 	if s.visited++; s.Count != nil && s.visited%4096 == 0 {
 		s.Count(s.visited, max(s.visited+1, int64(v.Slots())))
 	}
@@ -199,7 +237,7 @@ func (s *removals) add(ctx context.Context, v graph.View, id identity, r Removal
 		r.wasMoved = !r.IsMoved && s.answer.Path != "/" && s.isListedBy(*t, r.OID)
 	}
 	r.HadPath = r.Path != "" && v.Leads(ctx, graph.Typable(r.Path), r.OID)
-	if s.answer.read(v.Walk(ctx), &r.Item, s.isZope); r.unsized != nil {
+	if s.answer.read(ctx, v, &r.Item, s.isZope, content.Brief); r.unsized != nil {
 		r.Size = nil
 	}
 	if s.all[id] = r; len(s.all) == 2*maxRemovals {

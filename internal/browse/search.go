@@ -19,10 +19,10 @@ import (
 type search struct {
 	Request
 	answer *Answer
-	path   *graph.Path // nil with an oid
+	name   *graph.Name
 	// goesOn: without IsExact, the earlier chains are searched too.
 	goesOn bool
-	// acceptsDamage: an oid need not be readable.
+	// acceptsDamage: the object of an oid need not be readable, or exist.
 	acceptsDamage bool
 	missed        *graph.Found // the object before its removal, if the exact moment does not have it
 	read          []string     // the files that did not have it
@@ -31,31 +31,16 @@ type search struct {
 }
 
 func newSearch(r Request, a *Answer) *search {
-	s := &search{Request: r, answer: a}
-	if r.OID == nil {
-		s.path = graph.NewPath(r.Path)
-	}
+	s := &search{Request: r, answer: a, name: graph.NewName(r.Path, r.OID)}
+	told := 0
 	s.Tell = func(line string) { // after a typing error, each chain is read in vain
-		if !s.isFound && s.read != nil {
-			r.Tell(fmt.Sprintf("%s does not have %s%s", s.read[len(s.read)-1], s.subject(), s.path.Hint()))
+		if !s.isFound && len(s.read) > told {
+			told = len(s.read)
+			r.Tell(fmt.Sprintf("%s does not have %s%s", s.read[len(s.read)-1], s.name, s.name.Path.Hint()))
 		}
 		r.Tell(line)
 	}
 	return s
-}
-
-func (s *search) target() graph.Target {
-	if s.path == nil {
-		return graph.OID(*s.OID)
-	}
-	return s.path
-}
-
-func (s *search) subject() string {
-	if s.path == nil {
-		return fmt.Sprintf("an object with oid %#x", uint64(*s.OID))
-	}
-	return s.path.String()
 }
 
 func (s *search) origin(f *timeline.File) Origin {
@@ -82,6 +67,9 @@ func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found
 func (s *search) each(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
 	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
 		f.MaxExpanded, s.doubt = maxExpanded, cmp.Or(s.doubt, f.Altered, f.Doubt)
+		s.answer.useLoginsOf(ctx, f.View)
+		defer func() { s.answer.logins = loginSearch{} }()
+
 		var found *graph.Found
 		if !s.isFound {
 			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || !s.goesOn) {
@@ -109,16 +97,16 @@ func (s *search) each(ctx context.Context, use func(f *timeline.File, found *gra
 		}
 		return nil
 	case err != nil && s.read != nil:
-		return fault.New(nil, "%s does not have %s%s; the search has failed", s.read[0], s.subject(),
-			s.path.Hint()).Because(err)
+		return fault.New(nil, "%s does not have %s%s; the search has failed", s.read[0], s.name,
+			s.name.Path.Hint()).Because(err)
 	}
 	return cmp.Or(err, s.notFound())
 }
 
 func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, error) {
-	found, err := f.Newest(ctx, s.target())
-	if err != nil && s.acceptsDamage && s.OID != nil {
-		found, err = &graph.Found{Location: graph.Location{Step: graph.Step{OID: *s.OID}}, View: f.View}, ctx.Err()
+	found, err := s.name.Newest(ctx, f.View)
+	if oid := s.name.OID; found == nil && s.acceptsDamage && oid != nil {
+		found, err = &graph.Found{Location: graph.Location{Step: graph.Step{OID: *oid}}, View: f.View}, ctx.Err()
 	}
 	if err != nil {
 		return nil, err
@@ -138,6 +126,9 @@ func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, erro
 	} else if s.read != nil {
 		a.Removal = &Change{}
 	}
+	if s.name.Note != "" {
+		a.warn("%s", s.name.Note)
+	}
 	if s.At.Named && last.TID != s.At.TID {
 		a.warn("no transaction has the tid %s: this is the state after the last earlier one", s.At.TID)
 	}
@@ -152,20 +143,26 @@ func (s *search) notFound() error {
 	if s.IsExact {
 		when = " at that recovery point"
 	}
-	e := fault.New(timeline.ErrNotFound, "%s does not have %s%s%s", where, s.subject(), when, s.path.Hint())
+	e := fault.New(timeline.ErrNotFound, "%s does not have %s%s%s", where, s.name, when, s.name.Path.Hint())
 	switch {
 	case s.doubt != nil:
 		return e.Because(s.doubt)
 	case s.missed != nil:
 		tid := s.missed.Removal.TID
-		return fault.New(timeline.ErrNotFound, "%s does not have %s%s: %s had removed it", where, s.subject(), when,
+		return fault.New(timeline.ErrNotFound, "%s does not have %s%s: %s had removed it", where, s.name, when,
 			tidText(tid)).Remedy("give --at before:%s", tid)
-	case s.path == nil:
-		return e.Remedy("check the oid: it is hexadecimal")
-	case s.path.Holder != "":
-		return fault.New(nil, "%s is not an object, but an attribute of %s", s.path, s.path.Holder).
+	case s.name.OID != nil && !s.acceptsDamage:
+		return e.Remedy("check the oid: it is hexadecimal\n" +
+			"if it is from a POSKeyError, show --referrers lists the objects that refer to it")
+	case s.name.OID != nil:
+		return e.Remedy("check the oid: it is hexadecimal; no object refers to it either")
+	case s.name.Path == nil:
+		return e.Remedy("check the name of the file; if a pack has removed its blob, give an earlier recovery point " +
+			"with --at")
+	case s.name.Path.Holder != "":
+		return fault.New(nil, "%s is not an object, but an attribute of %s", s.name.Path, s.name.Path.Holder).
 			Remedy("give the path %s: show prints its attributes, and dump --field writes one",
-				fault.Text(fault.Quote(graph.Typable(s.path.Holder))))
+				fault.Text(fault.Quote(graph.Typable(s.name.Path.Holder))))
 	case s.IsExact:
 		return e.Remedy("it may have been created later: omit --at, or check the path with ls of its folder\n" +
 			"if it was renamed or moved since, get its oid from show without --at, and give that as --oid")
@@ -223,7 +220,8 @@ func (s *search) withPath(ctx context.Context, found *graph.Found) *graph.Found 
 	}
 	path, _ := m.Path(ctx, m.Slot(found.OID))
 	if at, _ := found.View.Locate(ctx, graph.NewPath(path)); at != nil && at.OID == found.OID {
-		s.path, s.answer.Path, at.Removal = graph.NewPath(path), path, found.Removal
+		s.name.SetPath(path)
+		s.answer.Path, at.Removal = path, found.Removal
 		return at
 	}
 	return found

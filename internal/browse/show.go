@@ -15,6 +15,7 @@ type Object struct {
 	Answer
 	Item       Item        `json:"item"`
 	Attributes []Attribute `json:"attributes,omitempty"`
+	Paragraphs []string    `json:"paragraphs,omitempty"` // of a page of Volto, in the order of the page
 	Revisions  []Revision  `json:"revisions,omitempty"`
 	Place      *Place      `json:"place,omitempty"`
 	// Way leads from the root to the object, and is empty for garbage.
@@ -50,6 +51,18 @@ func Show(ctx context.Context, r Request) (o Object, err error) {
 			}
 			o.Attributes = append(o.Attributes, Attribute{a.Name, value})
 		}
+		for _, f := range c.Listed[:min(len(c.Listed), content.MaxEntries)] {
+			o.Attributes = append(o.Attributes, Attribute{f.Field, f.String()})
+		}
+
+		if found.Path == "" && c.Class() == "ZODB.blob.Blob" {
+			o.warn("--referrers finds the item that has this blob")
+		}
+
+		var err error
+		if o.Paragraphs, err = c.PageText(); err != nil {
+			o.warn("the text of the page is left out: %v", err)
+		}
 		return nil
 	})
 	return o, err
@@ -57,8 +70,19 @@ func Show(ctx context.Context, r Request) (o Object, err error) {
 
 func (o *Object) readItem(ctx context.Context, f *timeline.File, found *graph.Found) *content.Item {
 	items := []Item{itemAt(found)}
-	c := o.read(found.View.Walk(ctx), &items[0], found.IsZope)
+	c := o.read(ctx, found.View, &items[0], found.IsZope, content.Thorough)
+	o.warnOfOmissions(o.Name(), c)
 	o.addBlobSizes(ctx, f, items)
 	o.Item = items[0]
 	return c
+}
+
+// warnOfOmissions names the attributes of an item of which not all parts were read. c may be nil.
+func (a *Answer) warnOfOmissions(name string, c *content.Item) {
+	if c == nil {
+		return
+	}
+	for _, omission := range c.Omissions {
+		a.warn("%s: %s", graph.Typable(name), omission)
+	}
 }

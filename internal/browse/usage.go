@@ -5,8 +5,11 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/objects"
+	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
@@ -49,6 +52,8 @@ type Usage struct {
 	Freed *int64 `json:"freed_bytes,omitempty"`
 	// Unsized counts the blobs whose size is not known, and which count as empty.
 	Unsized int64 `json:"unsized_blob_count"`
+	// Leftovers are not in the total. They are known only for all of a Data.fs as it is now.
+	Leftovers []Leftover `json:"leftovers,omitempty"`
 }
 
 // maxGroups is how many classes or users are told apart.
@@ -89,6 +94,10 @@ func measure(ctx context.Context, r Request, by string, top int) (Usage, error) 
 				u.warn("up to %s, only what a pack has kept is counted", tidText(packed))
 			}
 		}
+		isAllOfData := u.isBelow == nil && r.Since == 0 && f.Chain == "" && timeline.SavedAt(r.Data) == nil
+		if err == nil && isAllOfData && !r.IsExact {
+			u.findLeftovers(ctx)
+		}
 		if u.worst != nil {
 			u.warn("some of the garbage may be in use, through objects that cannot be read")
 		} else {
@@ -111,11 +120,13 @@ type usage struct {
 	top     graph.Slot
 	isBelow []bool // nil: all objects count
 	isBlob  []bool
+	named   []blob.ID // the blobs that the last scan has counted
 	// isUnindexed: the scan has met a record that is later than all which the index has of its object.
 	isUnindexed bool
 	// group has for each object its number in Groups, unless the groups are users.
-	group   []uint32
-	numbers map[string]uint32
+	group     []uint32
+	numbers   map[string]uint32
+	numbering sync.RWMutex // guards numbers and Groups while the Map is made
 	// undone has the record that holds the data of each object whose current record only points back at it.
 	undone filestorage.Index
 }
@@ -144,31 +155,16 @@ func (u *usage) mark(ctx context.Context, f *timeline.File, found *graph.Found) 
 		u.group = make([]uint32, n)
 		u.number([]byte("(transaction headers)"))
 	}
-	var class []byte
-	note := func(s graph.Slot, r graph.Record) {
-		if u.isBlob[s] = r.Class.IsBlob(); u.By == ByClass {
-			if class = append(append(append(class[:0], r.Class.Module...), '.'), r.Class.Name...); len(class) == 1 {
-				class = append(class[:0], "(unreadable)"...)
-			}
-			u.group[s] = u.number(class[:min(len(class), maxMeta)])
-		}
-		if r.DataLen == 0 {
-			holder, _, _ := f.File().Resolve(r.Record) // Load has done the same
-			u.undone.Set(r.OID, holder.Pos)
-		}
+	o := graph.MapOptions{NoItems: isWhole && u.By != ByPath, Each: u.classify}
+	o.Skipped = func(m *graph.Map, s graph.Slot) {
+		r, _ := m.LastState(m.OID(s)) // garbage need not be readable
+		u.classify(s, r)
 	}
-	o := graph.MapOptions{NoItems: isWhole && u.By != ByPath, Each: note}
 	if !isWhole {
 		o.Within = &found.Location
 	}
 	if u.m, err = u.search.makeMap(ctx, found.View, o); err != nil {
 		return err
-	}
-	for s := graph.Slot(1); int(s) < n && ctx.Err() == nil; s++ {
-		if u.m.Roles[s] == graph.Unclaimed {
-			r, _ := u.m.LastState(u.m.OID(s)) // garbage need not be readable
-			note(s, r)
-		}
 	}
 	if !o.NoItems {
 		err = u.m.ClaimGarbage(ctx)
@@ -178,6 +174,37 @@ func (u *usage) mark(ctx context.Context, f *timeline.File, found *graph.Found) 
 		u.isBelow = u.m.Below(u.top)
 	}
 	return err
+}
+
+// classify notes what the current record says about an object. It runs in several goroutines.
+func (u *usage) classify(s graph.Slot, r graph.Record) {
+	u.isBlob[s] = r.Class.IsBlob()
+	if u.By == ByClass {
+		u.group[s] = u.numberOfClass(r.Class)
+	}
+	if r.DataLen == 0 { // only the main goroutine gets such a record
+		holder, _, _ := u.file.File().Resolve(r.Record) // Load has done the same
+		u.undone.Set(r.OID, holder.Pos)
+	}
+}
+
+func (u *usage) numberOfClass(c objects.Class) uint32 {
+	name := append(make([]byte, 0, maxMeta), c.Module...)
+	name = append(append(name, '.'), c.Name...)
+	if len(name) == 1 {
+		name = append(name[:0], "(unreadable)"...)
+	}
+	name = name[:min(len(name), maxMeta)]
+
+	u.numbering.RLock()
+	n, isKnown := u.numbers[string(name)]
+	u.numbering.RUnlock()
+	if isKnown {
+		return n
+	}
+	u.numbering.Lock()
+	defer u.numbering.Unlock()
+	return u.number(slices.Clone(name))
 }
 
 func (u *usage) byName(ctx context.Context, top int) error {
@@ -193,6 +220,11 @@ func (u *usage) byName(ctx context.Context, top int) error {
 		return cmp.Or(cmp.Compare(b.Size, a.Size), cmp.Compare(a.Name, b.Name))
 	})
 	u.GroupCount, u.Groups = len(u.Groups), u.Groups[:min(len(u.Groups), top)]
+	for _, g := range u.Groups {
+		if u.By == ByUser {
+			u.addLogin(g.Name, nil)
+		}
+	}
 	return err
 }
 

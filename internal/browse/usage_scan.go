@@ -36,6 +36,8 @@ type tally struct {
 	header int64 // the bytes of the transaction that are no record; 0: they do not count
 	fate   fate  // of those
 	user   uint32
+	end    int64             // of the transaction
+	inTxn  filestorage.Index // its objects whose blob is counted
 	ids    []blob.ID
 	blobs  []pendingBlob
 }
@@ -48,8 +50,9 @@ type pendingBlob struct {
 
 func (u *usage) scan(ctx context.Context, add func(graph.Slot, uint32, Space)) error {
 	t, check := &tally{usage: u, add: add}, filestorage.NewChecker(u.file.Scan.Name(), filestorage.MagicSize)
-	u.Unsized = 0
+	u.Unsized, u.named = 0, u.named[:0]
 	check.OnTransaction = func(pos int64, h filestorage.TxnHeader) error {
+		t.end, t.inTxn = pos+h.RecordLen(), filestorage.Index{}
 		if t.endTransaction(); h.TID > u.Since && u.isBelow == nil {
 			if t.header, t.fate = h.RecordLen(), old; pos == filestorage.MagicSize {
 				t.header += pos
@@ -102,11 +105,22 @@ func (t *tally) record(ctx context.Context, r filestorage.Record) {
 	space.Records, space.Data, t.header = 1, int64(r.DataLen), t.header-space.Size
 	t.add(s, t.user, space)
 	if t.isBlob[s] && (r.DataLen > 0 || t.file.File().NamesBlob(r)) {
-		t.ids, t.blobs = append(t.ids, blob.ID{OID: r.OID, TID: r.TID}),
-			append(t.blobs, pendingBlob{s, t.user, ofBlob})
-		if len(t.ids) == blobBatch {
-			t.addBlobs(ctx)
+		if ofBlob == old && last < t.end {
+			ofBlob = current
 		}
+		t.blob(ctx, r, pendingBlob{s, t.user, ofBlob})
+	}
+}
+
+// blob counts the file of a record. ZEO writes two records for each file, in one transaction.
+func (t *tally) blob(ctx context.Context, r filestorage.Record, b pendingBlob) {
+	if _, isCounted := t.inTxn.Get(r.OID); isCounted {
+		return
+	}
+	t.inTxn.Set(r.OID, r.Pos)
+	t.ids, t.blobs = append(t.ids, blob.ID{OID: r.OID, TID: r.TID}), append(t.blobs, b)
+	if len(t.ids) == blobBatch {
+		t.addBlobs(ctx)
 	}
 }
 
@@ -122,5 +136,6 @@ func (t *tally) addBlobs(ctx context.Context) {
 		space.Blobs = sizes[i]
 		t.add(b.slot, b.user, space)
 	}
+	t.named = append(t.named, t.ids...)
 	t.ids, t.blobs = t.ids[:0], t.blobs[:0]
 }

@@ -2,6 +2,8 @@ package browse
 
 import (
 	"cmp"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -9,6 +11,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/restore/restoretest"
 )
 
 func TestSpaceBelongsToItsPathClassAndUser(t *testing.T) {
@@ -41,4 +45,50 @@ func TestSpaceBelongsToItsPathClassAndUser(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, u.Unsized == 1 && u.IsPartial)
 	require.ErrorContains(t, u.Err(), "leave out 1 blob")
+}
+
+func TestTheTwoRecordsThatZEOWritesForABlobHaveOneFile(t *testing.T) {
+	s := newSite(t)
+	second := blob.ID{OID: pdfBlob, TID: restoretest.CommitBlobs(t, s.G, s.blobs, pdfBlob, pdfBlob)}
+	before, now := int64(len(s.pdfText())), int64(len(restoretest.BlobContent(second)))
+	for _, by := range []string{ByPath, ByClass, ByUser} {
+		u, err := Measure(t.Context(), s.ask("/Plone/news/a.pdf"), by, 3)
+		require.NoError(t, err)
+		require.Equal(t, before+now, u.Total.Blobs)
+		require.InDelta(t, before, u.Total.Old, 200)
+	}
+}
+
+func TestWhatElseFillsTheDiskIsShown(t *testing.T) {
+	s := newSite(t)
+	write := func(path string, size int) {
+		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		require.NoError(t, os.WriteFile(path, make([]byte, size), 0o600))
+	}
+	name := filestorage.Bushy.Path
+	write(filepath.Join(s.blobs, name(pdfBlob, s.pdf.TID-1)), 10)
+	write(filepath.Join(s.blobs, name(0x1234, s.pdf.TID)), 20)
+	write(filepath.Join(s.blobs, name(0x1234, s.G.LastTID()+1)), 40) // its commit is under way
+	write(filepath.Join(s.blobs+".old", name(pdfBlob, s.pdf.TID-2)), 100)
+	require.NoError(t, os.Link(s.pdfPath(), filepath.Join(s.blobs+".old", name(pdfBlob, s.pdf.TID))))
+	write(s.G.Path()+".old", 1000)
+	leftovers := func(path string, change ...func(*Request)) []Leftover {
+		u, err := Measure(t.Context(), s.ask(path, change...), ByPath, 3)
+		require.NoError(t, err)
+		return u.Leftovers
+	}
+
+	all := []Leftover{{UnnamedBlobs, s.blobs, 2, 30}, {OldBlobs, s.blobs + ".old", 1, 100},
+		{OldData, s.G.Path() + ".old", 1, 1000}}
+	require.Equal(t, all, leftovers("/"))
+	require.Empty(t, leftovers("/Plone"))
+	require.Empty(t, leftovers("/", since(s.pdf.TID)))
+
+	ofAnother := t.TempDir()
+	require.NoError(t, filestorage.MakeBlobDir(ofAnother, filestorage.Bushy))
+	write(filepath.Join(ofAnother, name(1, s.pdf.TID)), 10)
+	require.Equal(t, all[2:], leftovers("/", func(r *Request) { r.Blobs, r.IsBlobsGuessed = ofAnother, true }))
+
+	s.commit("", fixtures.Record{OID: pdfBlob, Data: []byte(".e secret")})
+	require.Equal(t, all[1:], leftovers("/"), "an encrypted record may name any file")
 }

@@ -20,6 +20,7 @@ type Work struct {
 	Items     []ChangedItem `json:"changed_items"`
 	IsPartial bool          `json:"is_partial"`
 	Problems  []string      `json:"problems"` // the first ones
+	Logins    Logins        `json:"logins,omitempty"`
 }
 
 // ChangedItem is an item in its last state. Its LastChange is the last transaction that counts as work on it.
@@ -35,7 +36,6 @@ type ChangedItem struct {
 	Files      []ItemFile `json:"-"`
 	HadPath    bool       `json:"-"` // its path leads to it in that state
 	HasMembers bool       `json:"-"`
-	IsTool     bool       `json:"-"` // an object of Zope that has no file and is no content of Plone
 }
 
 // ItemFile is a field that Dump can write, and a file name that no other item gets.
@@ -71,6 +71,7 @@ func WorkSince(ctx context.Context, r Request) Work {
 
 func workIn(ctx context.Context, v graph.View, r Request) Work {
 	a := &Answer{}
+	a.useLoginsOf(ctx, v)
 	s := &workSearch{Request: r, answer: a, now: v, left: map[filestorage.OID]formerItem{}}
 	if err := s.run(ctx); err != nil {
 		a.problem("", cmp.Or(context.Cause(ctx), err))
@@ -84,7 +85,7 @@ func workIn(ctx context.Context, v graph.View, r Request) Work {
 		}
 		return -1
 	})
-	return Work{Items: s.items, IsPartial: a.IsPartial, Problems: a.Problems}
+	return Work{Items: s.items, IsPartial: a.IsPartial, Problems: a.Problems, Logins: a.Logins}
 }
 
 // workSearch compares the items of two views.
@@ -133,7 +134,7 @@ func (s *workSearch) visit(ctx context.Context, it ChangedItem, depth int) error
 	}
 
 	w := s.now.Walk(ctx)
-	c, err := content.Read(w, it.OID, s.isZope)
+	c, err := content.Read(w, it.OID, s.isZope, content.Direct)
 	if err == nil && depth > maxDepth {
 		err = errTooDeep
 	}
@@ -205,7 +206,7 @@ func (s *workSearch) visitMembers(ctx context.Context, folder ChangedItem, depth
 // state returns the digests of what people edit in an item, and its newest record. They are nil if it does not exist.
 func (s *workSearch) state(ctx context.Context, v graph.View, item Item) (map[string]uint64, filestorage.Record) {
 	w := v.Walk(ctx)
-	c, err := content.Read(w, item.OID, s.isZope)
+	c, err := content.Read(w, item.OID, s.isZope, content.Direct)
 	if errors.Is(err, graph.ErrMissing) || s.fails(ctx, item.Path, err) {
 		return nil, filestorage.Record{}
 	}
@@ -293,9 +294,8 @@ func (s *workSearch) add(ctx context.Context, v graph.View, it ChangedItem) erro
 	}
 
 	edit := it.LastChange
-	if c := s.answer.read(v.Walk(ctx), &it.Item, s.isZope); c != nil {
-		it.IsTool = s.isZope && !c.IsContent()
-		for i, f := range c.Files {
+	if c := s.answer.read(ctx, v, &it.Item, s.isZope, content.Brief); c != nil {
+		for i, f := range c.AllFiles() {
 			t := newTask(it.Item, f, i == 0 && c.HasMainFile(), "")
 			name := SafeFileName(t.name, fmt.Sprintf("-%x%s", uint64(it.OID), t.extension))
 			it.Files = append(it.Files, ItemFile{f.Field, name})

@@ -27,7 +27,7 @@ func (e *exporter) describe(ctx context.Context, found *graph.Found, p *plan) er
 		}
 		return nil
 	}
-	if e.path == nil {
+	if found.Path == "" {
 		t, err := found.View.File().TransactionAt(p.lastChange)
 		if err == nil {
 			r.LastChange, err = changeOf(t)
@@ -41,7 +41,7 @@ func (e *exporter) describe(ctx context.Context, found *graph.Found, p *plan) er
 		return e.describeRemoval(ctx, found)
 	case e.searched > 0:
 		r.Removal = &Removal{Container: e.gone()}
-	case e.path != nil:
+	case e.name.Path != nil:
 		earlier, err := found.Predecessor(ctx)
 		if earlier != nil {
 			r.EarlierRemoval, err = changeOf(*earlier.Removal)
@@ -57,7 +57,7 @@ func (e *exporter) describeRemoval(ctx context.Context, found *graph.Found) erro
 		return err
 	}
 	e.res.Removal = &Removal{Change: *change, Container: e.gone()}
-	if e.path != nil && e.RemovedIn == 0 {
+	if e.name.Path != nil && e.RemovedIn == 0 {
 		e.res.Removal.MovedTo, err = found.MovedTo(ctx)
 		e.warnOfUnknown("cannot determine whether the object was only moved", err)
 	}
@@ -72,10 +72,10 @@ func (e *exporter) warnOfUnknown(what string, err error) {
 }
 
 func (e *exporter) gone() string {
-	if e.path == nil {
+	if e.name.Path == nil {
 		return ""
 	}
-	return e.path.Gone
+	return e.name.Path.Gone
 }
 
 func changeOf(t filestorage.Transaction) (*Change, error) {

@@ -121,9 +121,7 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	if e.Tell == nil {
 		e.Tell = func(string) {}
 	}
-	if e.path = graph.NewPath(o.Path); o.OID != nil {
-		e.path = nil
-	}
+	e.name = graph.NewName(o.Path, o.OID)
 	err := cmp.Or(backend.RequireUnsealed(o.Source), e.checkOutput())
 	if err == nil {
 		err = e.search(ctx)
@@ -144,8 +142,9 @@ func Run(ctx context.Context, o Options) (Result, error) {
 // exporter is one run.
 type exporter struct {
 	Options
-	path     *graph.Path  // nil with an oid
+	name     *graph.Name
 	searched int          // files that did not have the object
+	told     int          // of those, how many were reported
 	missed   *graph.Found // the object before it was removed, if the given moment does not have it
 	damage   error        // of the chain that had it
 	altered  error        // see timeline.File

@@ -17,19 +17,12 @@ var ErrNotFound = timeline.ErrNotFound
 // listed is how many removed objects an error names.
 const listed = 20
 
-func (e *exporter) target() graph.Target {
-	if e.path == nil {
-		return graph.OID(*e.OID)
-	}
-	return e.path
-}
-
 // subject returns the object as it was asked for.
 func (e *exporter) subject() string {
-	if e.path == nil {
+	if e.OID != nil {
 		return "an object with oid " + e.OID.String()
 	}
-	return e.path.String()
+	return e.name.String()
 }
 
 // find returns the object, nil if the history does not have it.
@@ -37,10 +30,19 @@ func (e *exporter) find(ctx context.Context, v graph.View) (*graph.Found, error)
 	if e.RemovedIn != 0 {
 		return e.findRemoved(ctx, v)
 	}
-	found, err := v.Newest(ctx, e.target())
+	found, err := e.newest(ctx, v)
 	if e.At != nil && found != nil && found.Removal != nil {
 		e.missed = found
 		return nil, nil
+	}
+	return found, err
+}
+
+// newest searches for the name, and tells how it was read.
+func (e *exporter) newest(ctx context.Context, v graph.View) (*graph.Found, error) {
+	found, err := e.name.Newest(ctx, v)
+	if found != nil && e.name.Note != "" {
+		e.Tell("note: " + e.name.Note)
 	}
 	return found, err
 }
@@ -61,12 +63,17 @@ func (e *exporter) findRemoved(ctx context.Context, v graph.View) (*graph.Found,
 		return nil, fault.New(errors.Join(fault.Gap, ErrNotFound), "a pack has removed the state before the "+
 			"transaction %s from %s", t.TID, where).Remedy("give the object with --path instead of --removed-in")
 	}
-	within, err := before.Locate(ctx, e.path)
+	within, err := before.Locate(ctx, e.name.Target())
+	if within == nil && err == nil { // another reading of the name may be there
+		if _, err = e.newest(ctx, before); err == nil {
+			within, err = before.Locate(ctx, e.name.Target())
+		}
+	}
 	if within == nil || err != nil {
 		return nil, err
 	}
 	within.Removal = &t
-	if after, err := v.Locate(ctx, graph.NewPath(e.Path)); after == nil || err != nil {
+	if after, err := v.Locate(ctx, graph.QuietPath(graph.Typable(within.Path))); after == nil || err != nil {
 		return within, err
 	}
 	removed, err := v.Removed(ctx, within)
@@ -95,8 +102,9 @@ func (e *exporter) findRemoved(ctx context.Context, v graph.View) (*graph.Found,
 // announce tells of a chain before it is read. After a mistyped name each one is read in vain, so it also tells what
 // the search has found so far.
 func (e *exporter) announce(line string) {
-	if e.searched > 0 {
-		e.Tell(fmt.Sprintf("the chain %s does not have %s%s", e.res.Chain, e.subject(), e.path.Hint()))
+	if e.searched > e.told {
+		e.told = e.searched
+		e.Tell(fmt.Sprintf("the chain %s does not have %s%s", e.res.Chain, e.subject(), e.name.Path.Hint()))
 	}
 	e.Tell(line)
 }
@@ -104,7 +112,7 @@ func (e *exporter) announce(line string) {
 func (e *exporter) notFound(where string) error {
 	const check = "check the path: its spelling, and that it begins with the site, as in /Plone/news"
 	next := fault.Text(check)
-	if e.path == nil {
+	if e.name.Path == nil {
 		next = fault.Text("check the oid: it is hexadecimal")
 	}
 	switch {
@@ -112,19 +120,19 @@ func (e *exporter) notFound(where string) error {
 		tid := e.missed.Removal.TID
 		return fault.New(ErrNotFound, "%s does not have %s at that recovery point: transaction %s (%s) had removed it",
 			where, e.subject(), tid, fault.Time(tid.Time())).Remedy("give --at before:%s", tid)
-	case e.path != nil && e.path.Holder != "":
-		return fault.New(ErrNotFound, "%s is not a persistent object: it is stored in the record of %s", e.path,
-			e.path.Holder).Remedy("export that object: --path %s", fault.Text(fault.Quote(e.path.Holder)))
+	case e.name.Path != nil && e.name.Path.Holder != "":
+		return fault.New(ErrNotFound, "%s is not a persistent object: it is stored in the record of %s", e.name.Path,
+			e.name.Path.Holder).Remedy("export that object: --path %s", fault.Text(fault.Quote(e.name.Path.Holder)))
 	case e.RemovedIn != 0:
 		return fault.New(ErrNotFound, "%s did not have %s before the transaction %s%s", where, e.subject(),
-			e.RemovedIn, e.path.Hint()).Remedy("%s", next)
+			e.RemovedIn, e.name.Path.Hint()).Remedy("%s", next)
 	case e.At != nil:
 		return fault.New(ErrNotFound, "%s does not have %s at that recovery point%s", where, e.subject(),
-			e.path.Hint()).Remedy("to use the newest recovery point that has it, omit --at\notherwise %s", next)
+			e.name.Path.Hint()).Remedy("to use the newest recovery point that has it, omit --at\notherwise %s", next)
 	case e.Source == nil:
-		return fault.New(ErrNotFound, "%s has not had %s since its last pack%s", where, e.subject(), e.path.Hint()).
+		return fault.New(ErrNotFound, "%s has not had %s since its last pack%s", where, e.subject(), e.name.Path.Hint()).
 			Remedy("%s\nif it was removed earlier, export from a repository with -r", next)
 	}
-	return fault.New(ErrNotFound, "no recovery point in %s has %s%s", where, e.subject(), e.path.Hint()).
+	return fault.New(ErrNotFound, "no recovery point in %s has %s%s", where, e.subject(), e.name.Path.Hint()).
 		Remedy("%s\nif it was created after the last backup, make a backup first", next)
 }

@@ -126,18 +126,21 @@ func mayBeFilled(dict graph.Value) bool {
 	return refers || dict.Items() != nil
 }
 
+// archetypesField begins the key of an annotation that is a field.
+const archetypesField = "Archetypes.storage.AnnotationStorage-"
+
 // addArchetypes adds the fields that Archetypes keeps among the annotations.
 func (it *Item) addArchetypes() {
-	annotations, ok := it.Item("__annotations__")
+	held, ok := it.Item(annotations)
 	if !ok || it.Text("_at_uid") == "" {
 		return
 	}
-	err := it.walk.Aside().Entries(it.follow(annotations), nil, func(key any, v graph.Value) bool {
+	err := it.walk.Aside().Entries(it.follow(held), nil, func(key any, v graph.Value) bool {
 		name, _ := key.(string)
-		if field, ok := strings.CutPrefix(name, "Archetypes.storage.AnnotationStorage-"); ok {
+		if field, ok := strings.CutPrefix(name, archetypesField); ok {
 			it.addFile(field, v)
 		}
-		return len(it.Files) < maxParts
+		return len(it.Files) < MaxEntries
 	})
 	it.Unread = cmp.Or(it.Unread, err)
 }
@@ -218,6 +221,9 @@ func (it *Item) fileOf(x graph.Value, isState bool) (f File, ok bool) {
 	return f, false
 }
 
+// AllFiles returns Files, and then Listed.
+func (it *Item) AllFiles() []File { return slices.Concat(it.Files, it.Listed) }
+
 // Field returns one of Fields.
 func (it *Item) Field(name string) (f File, ok bool) {
 	for f := range it.Fields {
@@ -230,7 +236,7 @@ func (it *Item) Field(name string) (f File, ok bool) {
 
 // Fields iterates over the files, and then over the other attributes that are strings.
 func (it *Item) Fields(yield func(File) bool) {
-	for _, f := range it.Files {
+	for _, f := range it.AllFiles() {
 		if !yield(f) {
 			return
 		}

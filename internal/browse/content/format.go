@@ -129,17 +129,8 @@ func (f *formatter) object(v *pickle.Object) {
 
 // timeOf returns Zope's DateTime in UTC, and Python's date or datetime as it is, with its tzinfo. Else it returns "".
 func timeOf(v *pickle.Object) (text string, zone pickle.Tuple) {
-	if v.Class == "DateTime.DateTime.DateTime" {
-		instant, _ := graph.Value{V: v}.Item("_t") // before DateTime 3
-		if state, _ := v.State.(pickle.Tuple); len(state) == 3 {
-			instant.V = state[0]
-		}
-		if seconds, ok := instant.V.(float64); ok {
-			instant.V = int64(seconds * 1e6)
-		}
-		if micros, ok := instant.V.(int64); ok {
-			return time.UnixMicro(micros).UTC().Format(time.DateTime + " MST"), nil
-		}
+	if instant, ok := instantOf(v); ok {
+		return instant.UTC().Format(time.DateTime + " MST"), nil
 	}
 	if len(v.Args) == 0 {
 		return "", nil
@@ -151,4 +142,20 @@ func timeOf(v *pickle.Object) (text string, zone pickle.Tuple) {
 		}
 	}
 	return text, v.Args[1:]
+}
+
+// instantOf returns the time of Zope's DateTime. ok is false for any other value.
+func instantOf(v *pickle.Object) (_ time.Time, ok bool) {
+	if v.Class != "DateTime.DateTime.DateTime" {
+		return time.Time{}, false
+	}
+	instant, _ := graph.Value{V: v}.Item("_t") // before DateTime 3
+	if state, _ := v.State.(pickle.Tuple); len(state) == 3 {
+		instant.V = state[0]
+	}
+	if seconds, ok := instant.V.(float64); ok {
+		instant.V = int64(seconds * 1e6)
+	}
+	micros, ok := instant.V.(int64)
+	return time.UnixMicro(micros), ok
 }

@@ -16,59 +16,71 @@ import (
 	"zodbrepl/internal/zodb/pickle"
 )
 
-// Item is an object with the small objects in which it keeps its attributes. The walk's last record is its last
-// change.
+// Item is an object with its parts. The walk's last record is the newest of their records.
 type Item struct {
 	graph.Value
 	Attributes []Attribute // sorted by name, but those of a BTree by key
-	Files      []File      // of the known types, the main one first
-	// Unread is the first error about a part. The item may have more files then, and a later change.
-	Unread error
+	Files      []File      // its fields of the known types, the main one first
+	Listed     []File      // those within other attributes; see ReadListed
+	// Unread is the first error about a part of a field. The item may have more files then, and a later change.
+	Unread    error
+	Omissions []Omission
+	IsTool    bool // an object of Zope that has no file, and is no content of Plone
 
-	walk  *graph.Walk
-	parts map[filestorage.OID]filestorage.TID // the last change of each
+	walk        *graph.Walk
+	parts       *graph.Parts
+	used        map[filestorage.OID]filestorage.TID // the last change of each object of a file
+	lastOfFiles filestorage.Record                  // the newest of those
+	annotated   filestorage.Record                  // the newest that lists annotations
 }
 
-// Attribute is also an entry of a mapping or a BTree.
+// Attribute is also an entry of a mapping or a BTree, or an annotation.
 type Attribute struct {
 	Name string
 	graph.Value
 	isMember bool
+	shares   []*graph.Share
 }
 
-// Limits of an item.
-const (
-	MaxEntries = 1000 // that ReadEntries reads
-	maxParts   = 1000
-)
+// MaxEntries is how many entries of a BTree become attributes.
+const MaxEntries = 1000
 
-// Read reads an object, and those to which its attributes refer, but for its members.
-func Read(w *graph.Walk, oid filestorage.OID, isZope bool) (*Item, error) {
+// Read reads an object with its parts.
+func Read(w *graph.Walk, oid filestorage.OID, isZope bool, depth Depth) (*Item, error) {
 	x, err := w.Object(oid)
 	if err != nil {
 		return nil, err
 	}
-	it := &Item{Value: x, walk: w, parts: map[filestorage.OID]filestorage.TID{}}
+	it := &Item{Value: x, walk: w, used: map[filestorage.OID]filestorage.TID{}}
 	mapping, isMapping := x.Mapping()
 	listed := x.Listed()
 	it.Attributes = make([]Attribute, 0, (len(x.Items())+len(mapping.Items()))/2)
 	for pair := range slices.Chunk(x.Items(), 2) {
 		if name := nameOf(x.Part(pair[0])); !isMapping || pair[1] != mapping.V {
-			it.Attributes = append(it.Attributes, Attribute{name, x.Part(pair[1]), listed[name]})
+			it.Attributes = append(it.Attributes, Attribute{Name: name, Value: x.Part(pair[1]), isMember: listed[name]})
 		}
 	}
 	for pair := range slices.Chunk(mapping.Items(), 2) {
-		_, refers := x.Part(pair[1]).Reference()
-		it.Attributes = append(it.Attributes, Attribute{nameOf(x.Part(pair[0])), x.Part(pair[1]), refers})
+		it.Attributes = append(it.Attributes, entry(x.Part(pair[0]), x.Part(pair[1])))
 	}
 	if o, _ := x.V.(*pickle.Object); x.Items() == nil && x.V != nil && !x.IsBTree() &&
 		(o == nil || o.Class != "dict") {
 		it.Attributes = []Attribute{{Name: "(state)", Value: x}}
 	}
+	if depth != Direct {
+		it.addAnnotations()
+	}
 	slices.SortStableFunc(it.Attributes, func(a, b Attribute) int { return cmp.Compare(a.Name, b.Name) })
+
 	it.readFiles()
-	it.readParts(isZope)
+	it.readParts(isZope, depth)
+	it.IsTool = isZope && !it.IsContent()
 	return it, nil
+}
+
+func entry(key, value graph.Value) Attribute {
+	_, refers := value.Reference()
+	return Attribute{Name: nameOf(key), Value: value, isMember: refers}
 }
 
 func nameOf(key graph.Value) string {
@@ -78,29 +90,16 @@ func nameOf(key graph.Value) string {
 	return Format(key, nil)
 }
 
-// isOwn reports whether an attribute may lead to parts. Others lead to containers, and to annotations such as image
-// scales, which any visitor may write.
+// isOwn reports whether an attribute may be a field.
 func (a Attribute) isOwn() bool { return !a.isMember && !strings.HasPrefix(a.Name, "__") }
 
-func (it *Item) readParts(isZope bool) {
-	var finder pickle.Finder
-	for _, a := range it.Attributes {
-		_, refers := a.Reference()
-		if !a.isOwn() || refers && !isZope && !strings.HasPrefix(a.Name, "_") && a.Name != "data" { // a member
-			continue
-		}
-		for _, id := range finder.IDs(a.V) {
-			if oid, ok := a.Part(id).Strong(); ok && it.parts[oid] == 0 && len(it.parts) < maxParts {
-				it.use(oid)
-			}
-		}
-	}
-}
-
-// use makes an object count for the last change of the item.
+// use makes an object of a file count for the last change of the item, whatever the depth.
 func (it *Item) use(oid filestorage.OID) {
 	r, err := it.walk.Header(oid)
-	it.parts[oid], it.Unread = r.TID, cmp.Or(it.Unread, err)
+	it.used[oid], it.Unread = r.TID, cmp.Or(it.Unread, err)
+	if r.Pos > it.lastOfFiles.Pos {
+		it.lastOfFiles = r
+	}
 }
 
 // ReadEntries adds the first entries of a BTree to the attributes, and reports whether it has more.
@@ -108,7 +107,7 @@ func (it *Item) ReadEntries() (hasMore bool) {
 	if it.IsBTree() {
 		err := it.walk.Entries(it.Value, nil, func(key any, v graph.Value) bool {
 			if hasMore = len(it.Attributes) == MaxEntries; !hasMore {
-				it.Attributes = append(it.Attributes, Attribute{nameOf(v.Part(key)), v, true})
+				it.Attributes = append(it.Attributes, Attribute{Name: nameOf(v.Part(key)), Value: v, isMember: true})
 			}
 			return !hasMore
 		})
@@ -128,34 +127,6 @@ func (it *Item) Title() string { return it.text("title", "_title") }
 // Type returns Plone's name of the type, or else that of the class without its module.
 func (it *Item) Type() string {
 	return cmp.Or(it.text("portal_type"), it.Class()[strings.LastIndex(it.Class(), ".")+1:])
-}
-
-// Digests returns a number for each attribute, which differs in a revision that has changed it or its parts.
-func (it *Item) Digests() map[string]uint64 {
-	digests := map[string]uint64{}
-	d := graph.Digester{Refer: func(r graph.Reference) uint64 { return uint64(it.parts[r.OID]) }}
-	for _, a := range it.Attributes {
-		digests[a.Name] += d.Digest(a.Value)
-	}
-	for _, f := range it.Files {
-		digests[f.Field] += uint64(f.Blob.TID)
-	}
-	return digests
-}
-
-// bookkeeping are the attributes that change when a folder gains a member, or when somebody opens an edit form.
-var bookkeeping = []string{"_objects", "_tree", "_count", "_mt_index", "modification_date", "_dav_writelocks",
-	"__annotations__"}
-
-// EditedDigests is Digests without the members of a container, and without bookkeeping.
-func (it *Item) EditedDigests() map[string]uint64 {
-	digests := it.Digests()
-	for _, a := range it.Attributes {
-		if _, refers := a.Reference(); refers && a.isMember || slices.Contains(bookkeeping, a.Name) {
-			delete(digests, a.Name)
-		}
-	}
-	return digests
 }
 
 // IsCatalog reports whether the item is a ZCatalog, which only indexes other items.

@@ -12,9 +12,32 @@ import (
 	"zodbrepl/internal/zodb/pickle"
 )
 
-// holders are the attributes in which a container keeps its children: that of Plone's folders and BTreeFolder2, those
-// of PersistentMapping today and in old releases, and that of zope.container.
-var holders = []string{"_tree", "data", "_container", "_SampleContainer__data"}
+// The attributes in which a container keeps its children: that of Plone's folders and BTreeFolder2, those of
+// PersistentMapping today and in old releases, and those of zope.container.
+var (
+	folderHolders  = []string{"_tree"}
+	usualHolders   = []string{"_tree", "data", "_container", "_SampleContainer__data"}
+	orderedHolders = append([]string{"_data"}, usualHolders...)
+)
+
+// holders returns the attributes in which an object may keep children.
+func (x Value) holders() []string {
+	if _, isFolder := x.Item("_objects"); isFolder { // its attribute "data" is a child of that name
+		return folderHolders
+	}
+	if x.isOrderedContainer() {
+		return orderedHolders
+	}
+	return usualHolders
+}
+
+// isOrderedContainer reports whether an object has the shape of the OrderedContainer of zope.container.
+func (x Value) isOrderedContainer() bool {
+	data, _ := x.Item("_data")
+	_, refers := data.Strong()
+	_, hasOrder := x.Item("_order")
+	return refers && hasOrder
+}
 
 // collections returns the BTrees and dicts that have the children of a container, with its own attributes last.
 func (w *Walk) collections(container Value) (all []Value, err error) {
@@ -27,11 +50,7 @@ func (w *Walk) collections(container Value) (all []Value, err error) {
 
 // held returns the BTrees and dicts in the holders of an object. With nested, a holder may be a PersistentMapping.
 func (w *Walk) held(x Value, nested bool) (all []Value, err error) {
-	names := holders
-	if _, isFolder := x.Item("_objects"); isFolder { // its attribute "data" is a child of that name
-		names = holders[:1]
-	}
-	for _, name := range names {
+	for _, name := range x.holders() {
 		holder, ok := x.Item(name)
 		if !ok {
 			continue
@@ -89,6 +108,7 @@ func spellings(name string) (keys []any) {
 	if unescaped, err := url.PathUnescape(name); err == nil {
 		texts = append(texts, unescaped)
 	}
+	texts = append(texts, strings.ReplaceAll(name, "%2F", "/")) // nameOf leaves any other percent sign as it is
 	for _, text := range texts {
 		add(text)
 		add(norm.NFC.String(text))
@@ -127,7 +147,7 @@ func (w *Walk) children(container Value, each func(name string, child Value)) er
 		}
 	}
 	return w.named(attributes, func(name string, child Value) {
-		if len(held) == 0 || !slices.Contains(holders, name) {
+		if len(held) == 0 || !slices.Contains(orderedHolders, name) {
 			each(name, child)
 		}
 	})

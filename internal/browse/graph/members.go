@@ -26,7 +26,7 @@ type Member struct {
 
 // Mapping returns the dict of a persistent mapping.
 func (x Value) Mapping() (_ Value, ok bool) {
-	for _, name := range holders {
+	for _, name := range usualHolders {
 		held, _ := x.Item(name)
 		if o, ok := held.V.(*pickle.Object); ok && (o.Class == "dict" || o.Items != nil) {
 			return held, true
@@ -49,10 +49,20 @@ func (x Value) IsFolder() bool {
 	return lists || hasTree || strings.HasPrefix(x.in.class, "OFS.") && strings.HasSuffix(x.in.class, "Folder")
 }
 
+// Utilities is the attribute in which a site has the registries of all its items, such as their relations.
+const Utilities = "_components"
+
+// IsSite reports whether an object is a site or a subsite of Zope.
+func (x Value) IsSite() bool {
+	_, ok := x.Item(Utilities)
+	return ok
+}
+
 // IsContainer reports whether an object is made to have members.
 func (x Value) IsContainer() bool {
 	_, isMapping := x.Mapping()
-	return isMapping || x.IsFolder() || x.IsBTree()
+	_, isOfZopeContainer := x.Item("_SampleContainer__data")
+	return isMapping || isOfZopeContainer || x.isOrderedContainer() || x.IsFolder() || x.IsBTree()
 }
 
 // Contains reports whether a member has its path in a container: it is no link to an object with another __parent__.
@@ -112,11 +122,11 @@ func (x Value) members(withAttributes bool) (members []Member, more []filestorag
 		}
 		return members, more
 	}
-	names := holders
+	names := x.holders()
 	if _, isFile := x.Item("content_type"); x.IsFolder() {
 		listed := x.Listed()
 		add(x.Items(), func(name string) bool { return listed[name] })
-		names = holders[:1]
+		names = folderHolders
 	} else if _, hasSize := x.Item("size"); isFile && hasSize { // its attribute "data" is its content
 		return nil, nil
 	} else if withAttributes {

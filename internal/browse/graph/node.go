@@ -66,8 +66,8 @@ func (w *Walk) node(oid filestorage.OID) (*node, error) {
 		return nil, err
 	}
 	n, err := w.cachedNode(oid)
-	if err == nil && n.Pos > w.newest.Pos {
-		w.newest = n.Record
+	if err == nil {
+		w.count(n.Record)
 	}
 	return n, err
 }

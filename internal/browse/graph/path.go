@@ -54,6 +54,8 @@ func (w *Walk) top() (Value, *Location, error) {
 type Path struct {
 	names     []string
 	spellings [][]any
+	origin    *filestorage.OID // at which the names begin; nil: at the top
+	inSites   []string         // the paths that it has within sites
 
 	// Reached is the longest beginning of the path that any view had, and Class its class, "" if it is not persistent.
 	Reached, Class string
@@ -87,14 +89,20 @@ func NewPath(path string) *Path {
 	return p
 }
 
-// quietPath is NewPath for a search whose failure needs no explanation.
-func quietPath(path string) *Path {
+// QuietPath is NewPath for a search whose failure needs no explanation.
+func QuietPath(path string) *Path {
 	p := NewPath(path)
 	p.depth = len(p.names)
 	return p
 }
 
-func (p *Path) String() string { return "/" + strings.Join(p.names, "/") }
+func (p *Path) String() string {
+	path := "/" + strings.Join(p.names, "/")
+	if p.origin == nil {
+		return path
+	}
+	return strings.TrimSuffix(fmt.Sprintf("oid %#x%s", uint64(*p.origin), path), "/")
+}
 
 // Nearest returns the children of Reached whose names are most like the missing one, the best first.
 func (p *Path) Nearest() (names []string) {
@@ -117,6 +125,8 @@ func (p *Path) Hint() string {
 		names[i] = strconv.Quote(name)
 	}
 	switch {
+	case p.inSites != nil:
+		return ", but it has " + strings.Join(p.inSites, " and ")
 	case p.Class == MountPoint:
 		return fmt.Sprintf("; %s is a mount point, whose objects are in another database", p.Reached)
 	case len(names) == 0:
@@ -140,8 +150,20 @@ func Typable(path string) string {
 // Join returns the path of a child.
 func Join(path, name string) string { return strings.TrimSuffix(path, "/") + "/" + name }
 
+// begin is Walk.top for the object at which the names begin.
+func (p *Path) begin(w *Walk) (Value, *Location, error) {
+	if p.origin == nil {
+		return w.top()
+	}
+	at, err := OID(*p.origin).locate(w)
+	if at != nil {
+		at.Path = fmt.Sprintf("oid %#x", uint64(at.OID))
+	}
+	return referenceTo(*p.origin), at, err
+}
+
 func (p *Path) locate(w *Walk) (*Location, error) {
-	x, at, err := w.top()
+	x, at, err := p.begin(w)
 	if at == nil || err != nil {
 		return nil, err
 	}
@@ -167,6 +189,9 @@ func (p *Path) locate(w *Walk) (*Location, error) {
 	if _, ok := x.Reference(); !ok {
 		p.Holder = cmp.Or(p.Holder, at.Parents[len(at.Parents)-1].Path)
 		return nil, nil // an earlier view may have an object there
+	}
+	if p.origin != nil { // its path from the top is not known
+		at.Path = ""
 	}
 	return at, nil
 }

@@ -79,7 +79,7 @@ func (v View) load(oid filestorage.OID, pos int64) (r Record, err error) {
 }
 
 func (s *store) parse(r *Record, data []byte) (err error) {
-	r.References = nil
+	r.References = r.References[:0]
 	r.Class, err = s.parser.Parse(data, func(to objects.Reference) {
 		r.References = append(r.References, Reference{to.OID, to.Weak, to.Database != nil})
 	})

@@ -84,10 +84,10 @@ func (v View) list(ctx context.Context, oid filestorage.OID, isZope bool) (child
 func (f *Found) MovedTo(ctx context.Context) (string, error) {
 	after := View{f.View.store, f.Removal.End()}
 	for _, step := range append(slices.Clone(f.Parents), f.Step) {
-		if step.Path == "" {
+		if !strings.HasPrefix(step.Path, "/") {
 			continue
 		}
-		there, err := after.Locate(ctx, quietPath(step.Path))
+		there, err := after.Locate(ctx, QuietPath(step.Path))
 		if err != nil {
 			return "", err
 		}

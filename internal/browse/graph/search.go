@@ -25,7 +25,7 @@ func (v View) Locate(ctx context.Context, t Target) (*Found, error) {
 
 // Leads reports whether a path is known to lead to an object.
 func (v View) Leads(ctx context.Context, path string, oid filestorage.OID) bool {
-	found, _ := v.Locate(ctx, quietPath(path))
+	found, _ := v.Locate(ctx, QuietPath(path))
 	return found != nil && found.OID == oid
 }
 
@@ -60,7 +60,10 @@ func (v View) Newest(ctx context.Context, t Target) (*Found, error) {
 
 // Predecessor returns the last other object that had the same path since the last pack, nil if there is none.
 func (f *Found) Predecessor(ctx context.Context) (*Found, error) {
-	return f.View.Newest(ctx, otherThan{quietPath(f.Path), f.OID})
+	if f.Path == "" {
+		return nil, nil
+	}
+	return f.View.Newest(ctx, otherThan{QuietPath(f.Path), f.OID})
 }
 
 type otherThan struct {

@@ -32,10 +32,17 @@ func (w *Walk) Header(oid filestorage.OID) (filestorage.Record, error) {
 	if err == nil && r.Pos == 0 {
 		err = missing(oid)
 	}
-	if err == nil && r.Pos > w.newest.Pos {
-		w.newest = r
+	if err == nil {
+		w.count(r)
 	}
 	return r, err
+}
+
+// count makes a record count for LastRecord.
+func (w *Walk) count(r filestorage.Record) {
+	if r.Pos > w.newest.Pos {
+		w.newest = r
+	}
 }
 
 // LastRecord returns the newest record that the walk has read.
@@ -136,9 +143,12 @@ func (w *Walk) WriteString(to io.Writer, x Value) error {
 	return err
 }
 
+// uidAttributes have the UID of an item of Dexterity, and of Archetypes.
+var uidAttributes = []string{"_plone.uuid", "_at_uid"}
+
 // Identity distinguishes an object from a later one with its oid: ZODB uses an oid again after a pack or a rollback.
 func (x Value) Identity() int64 {
-	return int64(crc32.ChecksumIEEE([]byte(cmp.Or(x.Text("_plone.uuid", "_at_uid"), x.Class()))))
+	return int64(crc32.ChecksumIEEE([]byte(cmp.Or(x.Text(uidAttributes...), x.Class()))))
 }
 
 // maxNesting is the depth to which Digest looks into a value.

@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
+	"zodbrepl/internal/zodb/sweep"
 )
 
 // View is the objects of a Data.fs at a commit boundary. The views of one file share memory, and are for one
@@ -24,6 +25,11 @@ type store struct {
 	Reindex func() (*filestorage.Index, error)
 	// MaxExpanded is the size to which a compressed record may expand, in bytes; 0: any.
 	MaxExpanded int64
+	// Scan is the same file for reading much of it. It may spare a server's pages in the cache.
+	Scan *filestorage.File
+
+	// A worker is one of several stores that read at once. It reads only small records, and notes any other.
+	isWorker, hasRefused bool
 
 	file   *filestorage.File
 	index  *filestorage.Index
@@ -31,11 +37,15 @@ type store struct {
 	buf    []byte
 	nodes  map[filestorage.OID]cachedNode // the last that were read
 	cached int64                          // the bytes of their pickles
+
+	leads     map[leadsKey]*leads // the last that were read
+	leadBytes int
 }
 
 // NewView returns the view at the commit boundary end. index has the last record of each object before it.
 func NewView(f *filestorage.File, index *filestorage.Index, end int64) View {
-	return View{&store{file: f, index: index, buf: make([]byte, 64<<10), nodes: map[filestorage.OID]cachedNode{}}, end}
+	s := &store{Scan: f, file: f, index: index, buf: make([]byte, 64<<10), nodes: map[filestorage.OID]cachedNode{}}
+	return View{s, end}
 }
 
 // Before returns the view before a transaction. ok is false if a pack has removed that state.
@@ -73,6 +83,9 @@ func (v View) UpTo(ctx context.Context, tid filestorage.TID) (_ View, ok bool, e
 
 // Rewind makes the index that of this view. Later views are invalid then.
 func (v View) Rewind(ctx context.Context) error {
+	if !v.hasLaterRecords() {
+		return nil
+	}
 	for oid, ok := v.index.Next(0); ok; oid, ok = v.index.Next(oid + 1) {
 		if pos, _ := v.index.Get(oid); pos >= v.end {
 			r, _, err := v.header(oid, pos)
@@ -86,6 +99,15 @@ func (v View) Rewind(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+func (v View) hasLaterRecords() bool {
+	for _, pos := range v.index.All() {
+		if pos >= v.end {
+			return true
+		}
+	}
+	return false
 }
 
 // Indexed returns the position of an object in the index, 0 if it has none.
@@ -140,7 +162,13 @@ func (v View) header(oid filestorage.OID, pos int64) (r filestorage.Record, data
 }
 
 func (s *store) read(pos int64, limit uint64) (filestorage.Record, []byte, error) {
+	if s.isWorker {
+		limit = min(limit, sweep.MaxData)
+	}
 	r, data, err := s.file.ReadSmallRecord(pos, s.buf, limit)
+	if s.isWorker && err == nil && limit > 0 && r.DataLen > 0 && !isSmall(data) {
+		s.hasRefused, err = true, errNotSmall
+	}
 	if cap(data) > cap(s.buf) {
 		s.buf = data[:0]
 	}

@@ -47,8 +47,8 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 // openFile is openData for a file that is open. direct and scan have the same bytes.
 func (s *Source) openFile(ctx context.Context, direct, scan *filestorage.File,
 	witness filestorage.TID) (*File, error) {
-	f := &File{Scan: scan}
-	committed, err := f.Scan.LastCommit(ctx)
+	f := &File{}
+	committed, err := scan.LastCommit(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -72,12 +72,13 @@ func (s *Source) openFile(ctx context.Context, direct, scan *filestorage.File,
 		f.Doubt = nil
 	}
 	if s.UsesIndex {
-		if f.View, err = s.byIndexFile(ctx, direct, f.Scan, committed.End); err == nil || errors.Is(err, fault.Gap) {
+		if f.View, err = s.byIndexFile(ctx, direct, scan, committed.End); err == nil || errors.Is(err, fault.Gap) {
 			return f, err
 		}
 	}
-	index, end, err := s.scan(ctx, f.Scan, committed.End)
+	index, end, err := s.scan(ctx, scan, committed.End)
 	f.View = graph.NewView(direct, index, end)
+	f.Scan = scan
 	return f, err
 }
 
@@ -118,6 +119,7 @@ func (s *Source) byIndexFile(ctx context.Context, direct, scan *filestorage.File
 		return v, err
 	}
 	v = graph.NewView(direct, index, end)
+	v.Scan = scan
 	v.Reindex = func() (*filestorage.Index, error) {
 		index, _, err := s.scan(ctx, scan, end)
 		return index, err

@@ -56,8 +56,6 @@ type Source struct {
 // File is a Data.fs or a chain, up to the moment.
 type File struct {
 	graph.View
-	// Scan is the same file for reading all of it, without evicting a server's pages from the cache.
-	Scan  *filestorage.File
 	Chain repository.Stamp // "": it is Source.Data
 	// Repository is the copy that has the chain, or the backups of Source.Data; nil: there is none.
 	Repository backend.Source
@@ -108,7 +106,7 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 	}
 	isFirst := o.Beside == nil
 	return restore.Snapshots(ctx, o, func(c *restore.Snapshot) (ok bool, err error) {
-		f := &File{View: graph.NewView(c.File, c.Index, c.End), Scan: c.File, Chain: c.Chain, Repository: c.Source,
+		f := &File{View: graph.NewView(c.File, c.Index, c.End), Chain: c.Chain, Repository: c.Source,
 			Damage: c.Damage, describe: c.Describe, trees: trees}
 		if !isFirst && s.At.TID != 0 {
 			if f.View, ok, err = f.UpTo(ctx, s.At.TID); !ok {
@@ -124,8 +122,13 @@ func (s *Source) snapshotOptions() restore.SnapshotOptions {
 	announce := func(chain repository.Stamp, size int64) {
 		s.Tell(fmt.Sprintf("reading the chain %s into %s of scratch space in %s", chain, units.Bytes(size), s.Scratch))
 	}
+	announceSearch := func(chains int, size int64) {
+		s.Tell(fmt.Sprintf("the search goes on in %s, and reads at most %s; Ctrl-C ends it",
+			fault.Count(chains, "earlier chain"), units.Bytes(size)))
+	}
 	return restore.SnapshotOptions{Source: s.Repository, Others: s.Others, At: s.At, Scratch: s.Scratch, Jobs: s.Jobs,
-		Log: s.Log, Progress: s.Progress, Seen: s.Seen, Earlier: true, Announce: announce}
+		Log: s.Log, Progress: s.Progress, Seen: s.Seen, Earlier: true, Announce: announce,
+		AnnounceSearch: announceSearch}
 }
 
 // PackedTo returns the last transaction that a pack has changed, unless it is not after since. Else it returns 0.

@@ -40,10 +40,10 @@ func (l CommandLine) corrected(v *Values) string {
 	if n == 0 && len(arguments) == 1 && arguments[0] == v.options.Shared().Storage && len(options) == 0 {
 		words, arguments, advice = append(words, "--storage", arguments[0]), nil, "give it with --storage"
 	}
-	for _, name := range []string{"path", "data", "repository", "target"} {
+	for _, name := range []string{"data", "repository", "target"} {
 		isTyped := slices.ContainsFunc(options, func(o typedOption) bool { return o.name == name })
 		if n == 0 && len(arguments) == 1 && FindFlag(v.flags, name) != nil && !v.isSet(name) && !isTyped &&
-			(name != "target" || l.Command.Is.Has(NeedsTarget)) && (name != "path" || !IsRegularFile(arguments[0])) {
+			(name != "target" || l.Command.Is.Has(NeedsTarget)) {
 			words, arguments = append(words, "--"+name, arguments[0]), nil
 			advice = cmp.Or(advice, "give it with --"+name)
 		}

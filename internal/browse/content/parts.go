@@ -1,0 +1,178 @@
+package content
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/zodb/pickle"
+)
+
+// Depth is how many parts Read follows from each reference of an item. graph.Parts defines a part.
+type Depth int
+
+// The depths.
+const (
+	Direct   Depth = 0 // only the objects to which the item itself refers, and its files
+	Brief    Depth = 1000
+	Thorough Depth = 10_000
+)
+
+// Omission is an attribute of which not all parts were read.
+type Omission struct {
+	Attribute string
+	Err       error // nil: they are too many, or may be those of another item
+}
+
+const annotations = "__annotations__"
+
+func annotation(key string) string { return annotations + "[" + key + "]" }
+
+// incidental are the attributes that people write without editing: when they open a form, view an image, or comment.
+var incidental = []string{"_dav_writelocks", annotation("plone.locking"), annotation("plone.scale"),
+	annotation("plone.app.discussion:conversation")}
+
+// maxAnnotations is how many annotations become attributes. The others are parts of their holder.
+const maxAnnotations = 100
+
+// addAnnotations makes each annotation an attribute.
+func (it *Item) addAnnotations() {
+	held, _ := it.Item(annotations)
+	if _, refers := held.Strong(); !refers && held.Items() == nil {
+		return
+	}
+	w := it.walk.Aside()
+	all, err := w.Follow(held)
+	if mapping, ok := all.Mapping(); ok {
+		all = mapping
+	}
+	if err == nil {
+		count := 0
+		err = w.Entries(all, nil, func(key any, v graph.Value) bool {
+			it.Attributes = append(it.Attributes, Attribute{Name: annotation(nameOf(v.Part(key))), Value: v})
+			count++
+			return count < maxAnnotations
+		})
+	}
+	if err == nil { // else readParts notes it
+		it.annotated = w.LastRecord()
+	}
+}
+
+// readParts finds the parts of each attribute. The holder of the annotations comes last, so that it has only the parts
+// that no annotation has.
+func (it *Item) readParts(isZope bool, depth Depth) {
+	it.parts = it.walk.Parts(it.Value, isZope, int(depth))
+	var finder pickle.Finder
+	read := func(a *Attribute) {
+		for _, id := range finder.IDs(a.V) {
+			if oid, ok := a.Part(id).Strong(); ok {
+				it.addShare(a, oid)
+			}
+		}
+	}
+
+	for i, a := range it.Attributes {
+		if a.Name != annotations && a.Name != "__parent__" {
+			read(&it.Attributes[i])
+		}
+	}
+	for i, a := range it.Attributes {
+		if a.Name == annotations {
+			read(&it.Attributes[i])
+		}
+	}
+}
+
+func (it *Item) addShare(a *Attribute, oid filestorage.OID) {
+	if a.Name == graph.Utilities { // a change in them is one of another item
+		a.shares = append(a.shares, it.parts.First(oid))
+		return
+	}
+	s := it.parts.Of(oid)
+	a.shares = append(a.shares, s)
+
+	// Damage in a field spoils the item. A catalog or an annotation with a dangling reference is usual in an old site.
+	isField := !strings.HasPrefix(a.Name, "_") || s.IsFirstUnread && a.isOwn()
+	isNoted := slices.ContainsFunc(it.Omissions, func(o Omission) bool { return o.Attribute == a.Name })
+	if s.Unread != nil && isField {
+		it.Unread = cmp.Or(it.Unread, s.Unread)
+	} else if (s.Unread != nil || s.IsCut) && !isNoted {
+		it.Omissions = append(it.Omissions, Omission{a.Name, s.Unread})
+	}
+}
+
+func (o Omission) String() string {
+	if o.Err != nil {
+		return fmt.Sprintf("a part of %s is left out: %v", o.Attribute, o.Err)
+	}
+	return fmt.Sprintf("some parts of %s are left out: they are too many, or may belong to other items", o.Attribute)
+}
+
+// LastRecords returns the newest record that only an edit writes, and those that a visitor may have written too. The
+// position of edited is 0 if there is none.
+func (it *Item) LastRecords() (edited filestorage.Record, shared []filestorage.Record) {
+	if !slices.ContainsFunc(it.Attributes, func(a Attribute) bool { return slices.Contains(incidental, a.Name) }) {
+		return it.walk.LastRecord(), nil
+	}
+
+	edited = it.lastOfFiles
+	for _, a := range it.Attributes {
+		for _, s := range a.shares {
+			if s.Newest.Pos > edited.Pos && a.Name != annotations && !slices.Contains(incidental, a.Name) {
+				edited = s.Newest
+			}
+		}
+	}
+	return edited, []filestorage.Record{it.Record(), it.annotated}
+}
+
+// Modified returns the time of the last edit as Plone states it. ok is false if the item has none.
+func (it *Item) Modified() (_ time.Time, ok bool) {
+	date, _ := it.Item("modification_date")
+	if v, ok := date.V.(*pickle.Object); ok {
+		return instantOf(v)
+	}
+	return time.Time{}, false
+}
+
+// Digests returns a number for each attribute, which differs in a revision that has changed it or its parts.
+func (it *Item) Digests() map[string]uint64 {
+	digests := map[string]uint64{}
+	d := graph.Digester{Refer: func(r graph.Reference) uint64 { return it.parts.Sum(r.OID) + uint64(it.used[r.OID]) }}
+	for _, a := range it.Attributes {
+		digests[a.Name] += d.Digest(a.Value)
+	}
+	for _, f := range it.Files {
+		digests[f.Field] += uint64(f.Blob.TID)
+	}
+	return digests
+}
+
+// DigestsWithoutVisits is Digests without what people write who do not edit the item.
+func (it *Item) DigestsWithoutVisits() map[string]uint64 {
+	digests := it.Digests()
+	delete(digests, annotations)
+	for _, name := range incidental {
+		delete(digests, name)
+	}
+	return digests
+}
+
+// bookkeeping are the attributes that change when a folder gains a member.
+var bookkeeping = []string{"_objects", "_tree", "_count", "_mt_index", "modification_date"}
+
+// EditedDigests is DigestsWithoutVisits without the members of a container, and without bookkeeping.
+func (it *Item) EditedDigests() map[string]uint64 {
+	digests := it.DigestsWithoutVisits()
+	for _, a := range it.Attributes {
+		if _, refers := a.Reference(); refers && a.isMember || slices.Contains(bookkeeping, a.Name) {
+			delete(digests, a.Name)
+		}
+	}
+	return digests
+}

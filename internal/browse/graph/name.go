@@ -1,0 +1,162 @@
+package graph
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
+)
+
+// Name is what somebody has given for an object. That is a path if the database has or had that path. Otherwise it may
+// be what people have at hand: an address from a browser, the file of a blob, an oid from a traceback, or a path that
+// begins at an oid.
+type Name struct {
+	// Path is the reading that is searched for, and OID the object if that is not a path. Both are nil for the file of
+	// a blob whose oid is not known yet.
+	Path *Path
+	OID  *filestorage.OID
+	// Field is the field that an address downloads; "": none.
+	Field string
+	// Note tells how a name was read that is not the object's path; "": it is.
+	Note string
+
+	text      string
+	blob      *blobFile
+	isURL     bool
+	isSettled bool // no other reading is tried
+}
+
+// NewName returns the name of an oid, or if that is nil, of a text.
+func NewName(text string, oid *filestorage.OID) *Name {
+	if oid != nil {
+		return &Name{OID: oid, isSettled: true}
+	}
+	n := &Name{text: text}
+	if u, err := url.Parse(text); err == nil && IsURL(text) { // its host and its password are of no use
+		n.text, n.isURL = u.EscapedPath(), true
+	}
+	n.Path = NewPath(n.text)
+	return n
+}
+
+// IsURL reports whether a text is the address of a web page.
+func IsURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != ""
+}
+
+// SetPath makes the name that of a path.
+func (n *Name) SetPath(path string) {
+	n.Path, n.OID, n.blob, n.isSettled = NewPath(path), nil, nil, true
+}
+
+// Target returns the reading that is searched for.
+func (n *Name) Target() Target {
+	switch {
+	case n.Path != nil:
+		return n.Path
+	case n.blob != nil:
+		return n.blob
+	}
+	return OID(*n.OID)
+}
+
+func (n *Name) String() string {
+	switch {
+	case n.Path != nil:
+		return n.Path.String()
+	case n.blob != nil:
+		return "a blob with that file, of transaction " + n.blob.tid.String()
+	}
+	return fmt.Sprintf("an object with oid %#x", uint64(*n.OID))
+}
+
+// Newest is View.Newest for the first reading that a view has or had. Later calls keep to that reading.
+func (n *Name) Newest(ctx context.Context, v View) (*Found, error) {
+	found, err := v.Newest(ctx, n.Target())
+	if found != nil || err != nil || n.isSettled {
+		n.isSettled = true
+		return found, err
+	}
+	if n.readAsID() {
+		n.isSettled = true
+		return v.Newest(ctx, n.Target())
+	}
+
+	a := parseAddress(n.text)
+	found, err = a.find(ctx, v, "")
+	if found == nil && err == nil {
+		found, err = n.findInSites(ctx, v, a)
+	}
+	if found != nil {
+		n.Note = fmt.Sprintf("%s is read as %s", Typable(n.Path.String()), Typable(found.Path))
+		n.SetPath(Typable(found.Path))
+		n.Field = a.field
+	}
+	return found, err
+}
+
+// readAsID changes to the reading of a text that has an oid or the name of a blob's file, and reports whether it has.
+func (n *Name) readAsID() bool {
+	if b := parseBlobFile(n.text); b != nil {
+		n.Path, n.blob, n.OID = nil, b, b.oid()
+		return true
+	}
+	if oid, ok := ParseMarkedOID(n.text); ok {
+		n.Path, n.OID = nil, &oid
+		return true
+	}
+
+	names := n.Path.names
+	for i, name := range slices.Backward(names) {
+		if oid, ok := ParseMarkedOID(name); ok && strings.HasPrefix(name, "oid") {
+			n.Path = NewPath(strings.Join(names[i+1:], "/"))
+			n.Path.origin = &oid
+			return true
+		}
+	}
+	return false
+}
+
+// findInSites looks for an address in each site: the web server in front of Zope usually hides the site's id. It
+// returns nil for a plain path, which an earlier chain may have as it is, and leaves a hint then.
+func (n *Name) findInSites(ctx context.Context, v View, a address) (*Found, error) {
+	var all []*Found
+	var paths []string
+	for _, site := range v.sites(ctx) {
+		if found, _ := a.find(ctx, v, site); found != nil { // a damaged site only has no answer
+			all, paths = append(all, found), append(paths, Typable(found.Path))
+		}
+	}
+
+	switch {
+	case all == nil:
+		return nil, ctx.Err()
+	case !n.isURL && a.isPlain:
+		n.Path.inSites = paths
+		return nil, nil
+	case len(all) > 1:
+		return nil, fault.New(fault.Usage, "%s may be %s", Typable(n.Path.String()), strings.Join(paths, " or ")).
+			Remedy("give one of these paths")
+	}
+	return all[0], nil
+}
+
+// sites returns the paths of the sites in Zope's root folder that can be read.
+func (v View) sites(ctx context.Context) (paths []string) {
+	w := v.Walk(ctx)
+	application, top, _ := w.top()
+	if top == nil || !top.IsZope {
+		return nil
+	}
+	_ = w.contents(application, func(name string, child Value) {
+		if x, _ := w.Follow(child); x.IsSite() {
+			paths = append(paths, "/"+name)
+		}
+	})
+	return paths
+}
