@@ -4,7 +4,7 @@
 #   .venv       today's ZODB, ZEO and zc.zlibstorage                    (requirements.txt)
 #   .venv58     ZODB 5.8.1, which many sites still use, and zodbtools,
 #               whose last version does not run with ZODB 6             (requirements-5.8.txt)
-#   .venvplone  Plone, to write the database of a real application      (requirements-plone.txt)
+#   .venvplone  Plone, Volto and ZEO, to write the database of a site   (requirements-plone.txt)
 #   .tools      ruff and mypy, for make lint                            (requirements-lint.txt)
 #
 # Usage: scripts/venv.sh [.venv|.venv58|.venvplone|.tools]...        (the first two by default)
@@ -115,7 +115,7 @@ for name; do
 	.venv58) make "$name" requirements-5.8.txt \
 		'import ZODB.FileStorage, ZODB.DB, ZODB.scripts.repozo, zc.zlibstorage, zodbtools.zodbdump
 ZODB.DB(None).close()' ;;
-	.venvplone) make "$name" requirements-plone.txt 'import Products.CMFPlone, Zope2' ;;
+	.venvplone) make "$name" requirements-plone.txt 'import Products.CMFPlone, ZEO, Zope2' ;;
 	.tools) make "$name" requirements-lint.txt 'import mypy.main, ruff' ;;
 	*)
 		echo "usage: $0 [.venv|.venv58|.venvplone|.tools]..." >&2

@@ -4,6 +4,7 @@
              [--tables NAME,...] [--year INCREMENTS] [--baseline FILE]
 
 commands   every command against repozo, with the goals, and with the limits of the machine
+zstd       the same for the codec zstd, on generated data
 growth     the same commands of zodbrepl alone on files of other sizes
 history    every command on repositories with many small increments
 year       memory and time with a year of backups in weekly chains
@@ -11,9 +12,10 @@ latency    commits on a ZEO server, alone and beside a backup
 cache      how many pages of a server a backup leaves in the page cache
 blobs      the first backup and the recovery of 20,000 blobs, and a backup of 100 new ones
 s3         shipping to a bucket against rclone, encryption, recovery, a live backup, and what S3 adds to the start
-soundness  finding and repairing damage in Data.fs, against fsrefs, SHA-256 and fsrecover
+soundness  finding and repairing damage in Data.fs, against SHA-256 and fsrecover
 export     exporting a deleted folder, against a recovery
-look       ls, dump and du, against Python, export and analyze
+look       ls, show, dump, du and check-fs --objects, against Python, export and analyze
+drill      a drill of a site with its blobs, against release 1.0.0
 live       how long a commit takes to the standby of a live backup, and what it costs the client
 zeo        reading clients of zodbrepl's ZEO server, and of the real one
 start      runs with nothing to do: against an earlier release, and with many databases
@@ -21,13 +23,15 @@ packs      a month of daily packs that are sent as patches, against whole files,
 packs-memory   only the memory for one such pack, which is affordable at 10 GiB; only on request
 uplink     first copies to a bucket at 1 Mbit/s, against one TCP stream; one run; only on request, as it needs root
 
-Every number is the median of N runs; the contenders of a row take turns. The data is in the page cache. Written files
-are flushed before the next run begins. Times are of whole processes, from start to end. Memory is the peak resident
-size. All files are in DIR and are removed at the end, also after an interruption; --keep leaves the generated files
-for the next time.
+The Data.fs is a real Plone site, packed and repeated: see scripts/plonesite. The tables zstd and packs, which
+repetition would falsify, use generated data. Every number is the median of N runs; the contenders of a row take turns.
+The data is in the page cache. Written files are flushed before the next run begins. Times are of whole processes, from
+start to end. Memory is the peak resident size. All files are in DIR and are removed at the end, also after an
+interruption; --keep leaves the generated files for the next time.
 """
 
 import argparse
+import functools
 import glob
 import hashlib
 import os
@@ -41,6 +45,7 @@ import time
 import blobs
 import cache
 import commands
+import drill
 import export
 import history
 import latency
@@ -58,13 +63,14 @@ from measure import Failed, Table, end_children, show
 HERE = os.path.dirname(os.path.abspath(__file__))
 TOP = os.path.dirname(os.path.dirname(HERE))
 GENERATE = os.path.join(HERE, "generate.py")
-TABLES = ("commands", "growth", "history", "year", "latency", "cache", "blobs", "s3", "soundness", "export", "look",
-          "live", "zeo", "start", "packs", "packs-memory", "uplink")
+PLONESITE = os.path.join(TOP, "scripts", "plonesite")
+TABLES = ("commands", "zstd", "growth", "history", "year", "latency", "cache", "blobs", "s3", "soundness", "export",
+          "look", "drill", "live", "zeo", "start", "packs", "packs-memory", "uplink")
 ON_REQUEST = ("packs-memory", "uplink")
 SMALLEST = 4  # MiB; less than that is all start and end
 
 # Seconds that a GiB takes on one middling machine, to say beforehand how long all will take.
-GENERATING, RUN, RUN_ALONE = 110, 150, 55
+GENERATING, GROWING, RUN, RUN_ALONE = 110, 50, 150, 55
 
 
 class Tools:
@@ -81,6 +87,7 @@ class Tools:
         self.python = sys.executable
         self.repozo = os.path.join(os.path.dirname(self.python), "repozo")
         self.runzeo = os.path.join(os.path.dirname(self.python), "runzeo")
+        self.plone_python = os.path.join(TOP, ".venvplone", "bin", "python")
         self.here = HERE
 
     def path(self, *names):
@@ -92,15 +99,48 @@ class Tools:
     def grow(self, path, mib):
         subprocess.run([self.python, GENERATE, "--grow", path, str(mib)], check=True)
 
+    @functools.cached_property
+    def site(self):
+        """The directory of the real site. The first run on a machine builds it."""
+        return subprocess.run([os.path.join(PLONESITE, "site.sh")], stdout=subprocess.PIPE, text=True,
+                              check=True).stdout.strip()
+
+    def plone(self, *arguments):
+        """Runs grow.py, and returns what it prints."""
+        return output([self.plone_python, "-B", os.path.join(PLONESITE, "grow.py"), *arguments])
+
+    def edit(self, path, mib):
+        """Adds the transactions of real editors to a Data.fs of the real site."""
+        self.plone("more", self.site, path, str(mib))
+
+    def real(self, path, size, *blobs):
+        """Writes the real site, repeated up to so many MiB."""
+        self.plone("new", self.site, path, str(size), *blobs)
+
+
+def real(tools, size):
+    """The real site in so many MiB, made once for every version of it and of grow.py."""
+    with open(os.path.join(PLONESITE, "grow.py"), "rb") as f:
+        version = hashlib.sha256(f.read() + tools.site.encode()).hexdigest()[:8]
+    return made_once(tools, "plone-%s-%s" % (size, version), lambda path: tools.real(path, size))
+
 
 def generate(tools, size):
     """The generated Data.fs of so many MiB, made once for every version of the generator."""
     with open(GENERATE, "rb") as f:
         version = hashlib.sha256(f.read()).hexdigest()[:8]
-    name = os.path.join(tools.data, "site-%s-%s.fs" % (size, version))
-    if not os.path.exists(name):
+
+    def make(path):
         print("making a Data.fs of %d MiB; about %d s" % (size, size * GENERATING // 1024 + 1), flush=True)
-        subprocess.run([tools.python, GENERATE, name + ".new", str(size)], check=True)
+        subprocess.run([tools.python, GENERATE, path, str(size)], check=True)
+
+    return made_once(tools, "%s-%s" % (size, version), make)
+
+
+def made_once(tools, label, make):
+    name = os.path.join(tools.data, "site-%s.fs" % label)
+    if not os.path.exists(name):
+        make(name + ".new")
         os.rename(name + ".new.index", name + ".index")
         os.rename(name + ".new", name)
         for left in glob.glob(name + ".new*"):
@@ -144,16 +184,15 @@ def memory_available():
         return next(int(line.split()[1]) >> 10 for line in f if line.startswith("MemAvailable:"))
 
 
-def commands_of(tools, size, runs, table, keep):
-    """The rows for a Data.fs of one size; returns (name, seconds, MiB) for each of zodbrepl's commands."""
-    source = generate(tools, size)
+def commands_of(tools, source, runs, table, rows=commands.rows):
+    """The rows for a Data.fs; returns (name, seconds, MiB) for each of zodbrepl's commands."""
     shutil.rmtree(tools.work, ignore_errors=True)
     os.makedirs(tools.work)
     data = tools.path("Data.fs")
     for end in ("", ".index"):
-        (shutil.copy if keep else shutil.move)(source + end, data + end)
+        shutil.copy(source + end, data + end)
     try:
-        return commands.rows(tools, data, runs, table)
+        return rows(tools, data, runs, table)
     finally:
         shutil.rmtree(tools.work)
 
@@ -175,9 +214,13 @@ def growth_table(results):
 def estimate(options, sizes):
     minutes = 0.5
     if "commands" in options.tables:
-        minutes += options.size * (GENERATING + RUN * options.runs) / 1024 / 60 + 0.5 + 0.4 * options.runs
+        minutes += options.size * (GROWING + RUN * options.runs) / 1024 / 60 + 0.5 + 0.4 * options.runs
+    if "zstd" in options.tables:
+        minutes += options.size * (GENERATING + RUN * options.runs) / 1024 / 60
+    if "drill" in options.tables:
+        minutes += options.size * (GROWING + 90 + 160 * options.runs) / 1024 / 60
     if "growth" in options.tables:
-        minutes += sum(s * (GENERATING + RUN_ALONE) for s in sizes) / 1024 / 60
+        minutes += sum(s * (GROWING + RUN_ALONE) for s in sizes) / 1024 / 60
     if "history" in options.tables:
         minutes += history.estimate(options.long, options.runs) / 60
     if "year" in options.tables:
@@ -191,11 +234,11 @@ def estimate(options, sizes):
     if "s3" in options.tables:
         minutes += s3.estimate(options.size, options.runs) / 60
     if "soundness" in options.tables:
-        minutes += options.size * (GENERATING + 50 + 80 * options.runs) / 1024 / 60
+        minutes += options.size * (GROWING + 50 + 80 * options.runs) / 1024 / 60
     if "export" in options.tables:
-        minutes += options.size * (GENERATING + 60 + 20 * options.runs) / 1024 / 60
+        minutes += options.size * (GROWING + 200 + 20 * options.runs) / 1024 / 60
     if "look" in options.tables:
-        minutes += options.size * (GENERATING + 40 + 30 * options.runs) / 1024 / 60
+        minutes += options.size * (GROWING + 40 + 80 * options.runs) / 1024 / 60
     if "live" in options.tables:
         minutes += live.estimate(options.runs) / 60
     if "zeo" in options.tables:
@@ -220,14 +263,18 @@ def measure(tools, options):
         check_room(tools, options.size)
         if memory_available() < 3 * options.size:
             print("little memory is free for a Data.fs of %d MiB: the disk is measured as well" % options.size)
-        results[options.size] = commands_of(tools, options.size, options.runs, table, options.keep)
+        results[options.size] = commands_of(tools, real(tools, options.size), options.runs, table)
         print("\nMedians of %d, smallest and largest; ratio: how many times faster than repozo, or for sizes: of "
               "repozo's.\n"
               "The memory of Python's processes counts." % options.runs)
+    if "zstd" in options.tables:
+        check_room(tools, options.size)
+        print()
+        commands_of(tools, generate(tools, options.size), options.runs, table, commands.zstd_rows)
     if "growth" in options.tables:
         for size in sizes:
             check_room(tools, size)
-            results[size] = commands_of(tools, size, 1, None, options.keep)
+            results[size] = commands_of(tools, real(tools, size), 1, None)
         if results:
             growth_table(results)
     if "history" in options.tables:
@@ -253,18 +300,17 @@ def measure(tools, options):
         check_room(tools, options.size)
         print()
         table.missed += s3.table(tools, options.size, options.runs, options.baseline)
-    for name, module in (("soundness", soundness), ("export", export), ("look", look)):
+    for name, module in (("soundness", soundness), ("export", export), ("look", look), ("drill", drill)):
         if name in options.tables:
-            check_room(tools, options.size)
-            source = generate(tools, options.size)
-            shutil.rmtree(tools.work, ignore_errors=True)  # the table of blobs leaves its repository
+            check_room(tools, options.size, 10)
+            shutil.rmtree(tools.work, ignore_errors=True)
             os.makedirs(tools.work)
             print()
             table.head()
-            module.table(tools, table, source, options.runs)
+            module.table(tools, table, options.size, options.runs)
     for name, module in (("latency", latency), ("cache", cache), ("zeo", zeo)):
         if name in options.tables:
-            source = generate(tools, min(options.size, module.SIZE))
+            source = real(tools, min(options.size, module.SIZE))
             os.makedirs(tools.work, exist_ok=True)
             print(flush=True)
             module.table(tools, source, options.runs)

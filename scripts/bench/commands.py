@@ -13,28 +13,48 @@ SMALL = 20000  # increments of the long chain: ten weeks, with a backup every fi
 OPEN_WITHOUT_INDEX = "import sys; from ZODB.FileStorage import FileStorage; FileStorage(sys.argv[1], read_only=True)"
 
 
+# For each codec, how many times as fast as repozo a full backup is to be; verify and recover, with SHA instructions and
+# without; and the share of repozo's size.
+FULL_GOALS = {"gzip": 10, "zstd": 18, "none": 1.7}
+READ_GOALS = {"verify": {"gzip": 4.5, "zstd": 7, "none": 3}, "recover": {"gzip": 4, "zstd": 6, "none": 2.5}}
+GOALS_WITHOUT_SHA = {"gzip": 2.5, "zstd": 2.5, "none": 2}
+SIZE_GOALS = {"gzip": 1.06, "zstd": 0.80}
+
+
+def has_sha():
+    with open("/proc/cpuinfo") as f:
+        return bool({"sha_ni", "sha2"} & set(f.read().split()))
+
+
 def cores():
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
 
 
+def peer(codec):
+    """The repository of repozo with which one of a codec is compared."""
+    return "repozo-plain" if codec == "none" else "repozo"
+
+
 def rows(tools, data, runs, table):
     """Measures everything; returns (name, seconds, MiB) of zodbrepl's rows. Without a table it runs alone."""
-    bench = Rows(tools, data, runs, table)
-    with open(data, "rb") as f: # into the page cache
-        while f.read(1 << 20):
-            pass
-    if table:
-        print("Data.fs of %.0f MiB" % (os.path.getsize(data) / 2**20))
-        table.head()
-    for step in (bench.fulls, bench.verify, bench.recover, bench.index, bench.nothing_changed, bench.delta,
-                 bench.replay, bench.small_increments):
+    bench = Rows(tools, data, runs, table, ("gzip", "none"))
+    for step in (bench.begin, bench.fulls, bench.verify, bench.recover, bench.index, bench.nothing_changed,
+                 bench.delta, bench.replay, bench.small_increments):
+        step()
+    return bench.results
+
+
+def zstd_rows(tools, data, runs, table):
+    """The rows whose data must not repeat itself: zstd would find that."""
+    bench = Rows(tools, data, runs, table, ("zstd",))
+    for step in (bench.begin, bench.fulls, bench.verify, bench.recover):
         step()
     return bench.results
 
 
 class Rows:
-    def __init__(self, tools, data, runs, table):
-        self.tools, self.data, self.runs, self.table = tools, data, runs, table
+    def __init__(self, tools, data, runs, table, codecs):
+        self.tools, self.data, self.runs, self.table, self.codecs = tools, data, runs, table, codecs
         self.alone = table is None
         self.results = []
         self.steps = {}  # what pure() made
@@ -71,7 +91,7 @@ class Rows:
 
     def backup(self, *arguments, before=lambda: None):
         """Not standing back: that is of the other work on this machine, which is not what is measured."""
-        return self.ours("backup", "--nice", "none", *arguments, before=before)
+        return self.ours("backup", "--nice", "none", "--no-blobs", *arguments, before=before)
 
     def repozo(self, *arguments, before=lambda: None):
         return None if self.alone else Contender([self.tools.repozo, *arguments], before)
@@ -124,59 +144,60 @@ class Rows:
 
     # the rows
 
-    def fulls(self):
-        def backup(codec):
-            return self.backup("--full", "--codec", codec, "-f", self.data, "-r", self.path(codec),
-                               before=lambda: self.fresh(codec))
-
-        gzip, zstd, none = backup("gzip"), backup("zstd"), backup("none")
-        packed = self.repozo("-BFz", "-f", self.data, "-r", self.path("repozo"), before=lambda: self.fresh("repozo"))
-        plain = self.repozo("-BF", "-f", self.data, "-r", self.path("repozo-plain"),
-                            before=lambda: self.fresh("repozo-plain"))
-        copy, md5 = self.copy(), self.pure("md5")
-        deflate, compress = self.pure("encode", "gzip"), self.pure("encode", "zstd")
-        self.run(gzip, zstd, packed, deflate, compress, md5)
-        self.run(none, plain, copy)
-        self.remove("copy")
-        self.row("full backup, gzip", gzip, packed, Goal.times(10), self.packing("gzip"))
-        self.row("full backup, zstd", zstd, packed, Goal.times(18), self.packing("zstd"))
-        self.row("full backup, none", none, plain, Goal.times(1.7), ("cp+sync", copy), ("md5", md5))
+    def begin(self):
+        with open(self.data, "rb") as f: # into the page cache
+            while f.read(1 << 20):
+                pass
         if self.table:
-            theirs = self.stored("repozo")
-            self.table.size("stored, gzip", self.stored("gzip"), theirs, Goal.share(1.06))
-            self.table.size("stored, zstd", self.stored("zstd"), theirs, Goal.share(0.80))
+            print("Data.fs of %.0f MiB" % (os.path.getsize(self.data) / 2**20))
+            self.table.head()
 
-    def unpacked(self, step, *to):
-        return [self.pure(step, codec, to=to) for codec in ("gzip", "zstd", "none")]
+    def fulls(self):
+        md5 = self.pure("md5")
+        for codec in self.codecs:
+            ours = self.backup("--full", "--codec", codec, "-f", self.data, "-r", self.path(codec),
+                               before=lambda: self.fresh(codec))
+            theirs = self.repozo("-BF" if codec == "none" else "-BFz", "-f", self.data, "-r", self.path(peer(codec)),
+                                 before=lambda: self.fresh(peer(codec)))
+            what, goal = "full backup, " + codec, Goal.times(FULL_GOALS[codec])
+            if codec == "none":
+                copy = self.copy()
+                self.run(ours, theirs, copy, md5)
+                self.remove("copy")
+                self.row(what, ours, theirs, goal, ("cp+sync", copy), ("md5", md5))
+                continue
+            self.run(ours, theirs, self.pure("encode", codec), md5)
+            self.row(what, ours, theirs, goal, self.packing(codec))
+            if self.table:
+                self.table.size("stored, " + codec, self.stored(codec), self.stored("repozo"),
+                                Goal.share(SIZE_GOALS[codec]))
+
+    def read_rows(self, step, codec, what, ours, theirs, *more, to=()):
+        """The row of verify or recover, and on a processor with SHA instructions another one without them."""
+        without = None
+        if has_sha() and not self.alone:
+            without = Contender(["env", "GODEBUG=cpu.sha=off", *ours.argv], ours.before)
+        self.run(ours, without, theirs, self.pure(step, codec, to=to), *(limit for _, limit in more))
+        goal = READ_GOALS[step][codec] if has_sha() else GOALS_WITHOUT_SHA[codec]
+        self.row(what, ours, theirs, Goal.times(goal), self.unpacking(step, codec), *more)
+        if without:
+            self.table.row("%s, %s; without SHA" % (step, codec), without, theirs, Goal.times(GOALS_WITHOUT_SHA[codec]))
 
     def verify(self):
-        gzip, zstd, none = (self.ours("verify", "-r", self.path(codec)) for codec in ("gzip", "zstd", "none"))
-        packed, plain = (self.repozo("-V", "-r", self.path(name)) for name in ("repozo", "repozo-plain"))
-        self.run(gzip, zstd, packed, none, plain, *self.unpacked("verify"))
-        self.row("verify, gzip", gzip, packed, Goal.times(4.5), self.unpacking("verify", "gzip"))
-        self.row("verify, zstd", zstd, packed, Goal.times(7), self.unpacking("verify", "zstd"))
-        self.row("verify, none", none, plain, Goal.times(3), self.unpacking("verify", "none"))
+        for codec in self.codecs:
+            self.read_rows("verify", codec, "verify, " + codec, self.ours("verify", "-r", self.path(codec)),
+                           self.repozo("-V", "-r", self.path(peer(codec))))
 
     def recover(self):
-        def recover(codec):
-            return self.ours("recover", "-r", self.path(codec), "-o", self.path("out.fs"),
-                             before=lambda: self.remove("out.fs*"))
+        def clean():
+            self.remove("out.fs*")
 
-        def repozo(name):
-            return self.repozo("-R", "-r", self.path(name), "-o", self.path("out.fs"),
-                               before=lambda: self.remove("out.fs*"))
-
-        gzip, zstd, none = recover("gzip"), recover("zstd"), recover("none")
-        packed, plain = repozo("repozo"), repozo("repozo-plain")
-        copy = self.copy()
-        self.run(gzip, zstd, packed, none, plain, copy, *self.unpacked("recover", self.path("pure")))
-        self.remove("out.fs*", "copy")
-        self.row("recover, gzip; verified, index", gzip, packed, Goal.times(4), self.unpacking("recover", "gzip"),
-                 ("cp+sync", copy))
-        self.row("recover, zstd; verified, index", zstd, packed, Goal.times(6), self.unpacking("recover", "zstd"),
-                 ("cp+sync", copy))
-        self.row("recover, none; verified, index", none, plain, Goal.times(2.5), self.unpacking("recover", "none"),
-                 ("cp+sync", copy))
+        for codec in self.codecs:
+            ours = self.ours("recover", "--no-blobs", "-r", self.path(codec), "-o", self.path("out.fs"), before=clean)
+            theirs = self.repozo("-Rw", "-r", self.path(peer(codec)), "-o", self.path("out.fs"), before=clean)
+            self.read_rows("recover", codec, "recover, %s; verified, index" % codec, ours, theirs,
+                           ("cp+sync", self.copy()), to=[self.path("pure")])
+            self.remove("out.fs*", "copy")
         for name in ("none", "repozo-plain", "zstd"):
             shutil.rmtree(self.path(name), ignore_errors=True)
 
@@ -202,12 +223,12 @@ class Rows:
 
     def backups(self):
         """A backup of what is new, on both sides."""
-        timed([self.tools.zodbrepl, "backup", "-f", self.data, "-r", self.path("gzip")], self.tools.scratch())
+        timed(self.backup("-f", self.data, "-r", self.path("gzip")).argv, self.tools.scratch())
         if not self.alone:
             timed([self.tools.repozo, "-BzQ", "-f", self.data, "-r", self.path("repozo")], self.tools.scratch())
 
     def nothing_changed(self):
-        self.tools.grow(self.data, 0.1)
+        self.tools.edit(self.data, 0.1)
         self.backups()
         ours = self.backup("-f", self.data, "-r", self.path("gzip"))
         quick, usual = (self.repozo(o, "-f", self.data, "-r", self.path("repozo")) for o in ("-BzQ", "-Bz"))
@@ -222,7 +243,7 @@ class Rows:
             self.table.row("nothing changed, time", ours, None, Goal.below(0.010), limit)
 
     def delta(self):
-        self.tools.grow(self.data, self.change)
+        self.tools.edit(self.data, self.change)
         self.clone("gzip", "before")
         # In the same place each time: the first run in a new one proves that it can create names exclusively.
         ours = self.backup("-f", self.data, "-r", self.path("gzip"), before=lambda: self.clone("before", "gzip"))
@@ -245,14 +266,14 @@ class Rows:
 
         def back_up():
             for codec in codecs:
-                timed([self.tools.zodbrepl, "backup", "--codec", codec, "-f", self.data, "-r", self.path(codec)],
-                      self.tools.scratch())
+                timed(self.backup("--codec", codec, "-f", self.data, "-r", self.path(codec)).argv, self.tools.scratch())
 
         self.fresh("zstd")
+        self.run(self.pure("verify", "zstd"))
         back_up()
         standbys = {codec: replay.Standby(self.tools, self.path(codec), self.path("standby.fs")) for codec in codecs}
         for _ in range(often * self.runs):
-            self.tools.grow(self.data, self.change)
+            self.tools.edit(self.data, self.change)
             back_up()
             for standby in standbys.values():
                 standby.hide_newest()

@@ -4,25 +4,11 @@ import glob
 import os
 import shutil
 
-import start
-import transaction
+import realsite
 import ZODB
 from measure import Contender, Goal, Table, in_turns, timed
 
-FOLDER = 0  # the first one has had the most edits
-
-
-def delete_folder(data: str) -> str:
-    """Deletes a folder and edits something else. Returns the last tid before that."""
-    db = ZODB.DB(data)
-    last = str(db.lastTransaction().hex())
-    root = db.open().root()
-    del root["folders"][FOLDER]
-    transaction.commit()
-    root["pages"][0]["title"] = "edited later"
-    transaction.commit()
-    db.close()
-    return last
+SITE, FOLDER = "/Plone/news", "year-0"
 
 
 def pack(data: str) -> None:
@@ -31,14 +17,14 @@ def pack(data: str) -> None:
     db.close()
 
 
-def table(tools: start.Tools, table: Table, source: str, runs: int) -> None:
-    data, repository, recovered = tools.path("Data.fs"), tools.path("repository"), tools.path("recovered.fs")
-    for end in ("", ".index"):
-        shutil.copy(source + end, data + end)
+def table(tools: realsite.Tools, table: Table, size: int, runs: int) -> None:
+    data, blobs = tools.path("Data.fs"), tools.path("blobs")
+    repository, recovered = tools.path("repository"), tools.path("recovered.fs")
+    tools.real(data, size, blobs)
     os.makedirs(repository)
-    backup = [tools.zodbrepl, "backup", "--nice", "none", "-f", data, "-r", repository]
+    backup = [tools.zodbrepl, "backup", "--nice", "none", "--no-blobs", "-f", data, "-r", repository]
     timed(backup, tools.scratch())
-    last = delete_folder(data)
+    last = tools.plone("delete", data, SITE, FOLDER)
 
     def remove() -> None:
         for file in glob.glob(recovered + "*"):
@@ -46,9 +32,10 @@ def table(tools: start.Tools, table: Table, source: str, runs: int) -> None:
 
     def row(what: str) -> None:
         timed(backup, tools.scratch())
-        ours = Contender([tools.zodbrepl, "export", "-r", repository, "--path", f"/folders/{FOLDER}",
+        ours = Contender([tools.zodbrepl, "export", "-r", repository, f"{SITE}/{FOLDER}", "--blobs", blobs,
                           "--scratch", tools.work, "-o", tools.path("folder.zexp")], remove)
-        theirs = Contender([tools.zodbrepl, "recover", "-r", repository, "--at", last, "-o", recovered], remove)
+        theirs = Contender([tools.zodbrepl, "recover", "-r", repository, "--at", last, "--no-blobs", "-o", recovered],
+                           remove)
         in_turns(runs, [ours, theirs], tools.scratch())
         table.row(what, ours, theirs, Goal.share(1.5))
 

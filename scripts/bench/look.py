@@ -2,42 +2,62 @@
 
 import os
 import shutil
-import sys
 
-import start
+import realsite
 from measure import MEMORY_GOAL, Contender, Goal, Table, in_turns, timed
 
-OPEN = "import os, sys, ZODB\ndb = ZODB.DB(sys.argv[1], read_only=True)\nfolder = db.open().root()['folders'][0]\n"
-LIST = OPEN + "for name, page in folder.items(): print(name, page['title'], db.history(page._p_oid))"
-DUMP = OPEN + "f = open(sys.argv[2], 'w')\nf.write(folder['page-3']['text'])\nf.flush()\nos.fsync(f.fileno())"
-FOLDER, PAGE = "/folders/0", "/folders/0/page-3"
-BYTES_PER_OBJECT = 40
+OPEN = """import json, os, sys, ZODB
+db = ZODB.DB(sys.argv[1], read_only=True)
+folder = db.open().root()["Application"].Volto._tree["section-0"]._tree
+"""
+LIST = OPEN + "for name, item in folder.items(): print(name, item.title, db.history(item._p_oid))"
+DUMP = OPEN + """f = open(sys.argv[2], "w")
+json.dump(folder["article-3"].blocks, f)
+f.flush()
+os.fsync(f.fileno())"""
+FOLDER, PAGE = "/Volto/section-0", "/Volto/section-0/article-3"
+
+# Each command that reads all objects, how many times as fast as analyze it is to be, and its bytes for each object.
+WHOLE = (
+    (["check-fs", "--objects"], 7, 20),
+    (["du", "--by", "class"], 7, 40),
+    (["du"], 5, 40),
+    (["show", "--referrers", PAGE], 6, 40),
+    (["ls", "--deleted"], 6, 40),
+)
 
 
-def table(tools: start.Tools, table: Table, source: str, runs: int) -> None:
+def table(tools: realsite.Tools, table: Table, size: int, runs: int) -> None:
+    data, blobs = tools.path("Data.fs"), tools.path("blobs")
     repository, output = tools.path("repository"), tools.path("page")
+    tools.real(data, size, blobs)
+    tools.plone("delete", data, "/Volto/section-1", "article-0")
     os.makedirs(repository)
-    timed([tools.zodbrepl, "backup", "--nice", "none", "-f", source, "-r", repository], tools.scratch())
-    objects = int(timed([sys.executable, "-c", OPEN + "print(len(db.storage))", source], tools.scratch())[3])
-    file, backups = ["-f", source], ["-r", repository, "--scratch", tools.work]
+    timed([tools.zodbrepl, "backup", "--nice", "none", "--no-blobs", "-f", data, "-r", repository], tools.scratch())
+    count = "import sys, ZODB; print(len(ZODB.DB(sys.argv[1], read_only=True).storage))"
+    objects = int(timed([tools.python, "-c", count, data], tools.scratch())[3])
+    file, backups = ["-f", data], ["-r", repository, "--scratch", tools.work, "--blobs", blobs]
 
     def remove() -> None:
         if os.path.exists(output):
             os.remove(output)
 
-    def row(what: str, args: list[str], peer: list[str] | None = None, goal: Goal | None = None) -> None:
-        ours, theirs = Contender([tools.zodbrepl, *args], remove), Contender(peer, remove) if peer else None
-        in_turns(runs if theirs else 1, [ours, theirs] if theirs else [ours], tools.scratch())
-        table.row(what, ours, theirs, goal, memory_goal=MEMORY_GOAL + objects * BYTES_PER_OBJECT / 2**20)
+    def row(what: str, args: list[str], peer: list[str], goal: Goal) -> None:
+        ours, theirs = Contender([tools.zodbrepl, *args], remove), Contender(peer, remove)
+        in_turns(runs, [ours, theirs], tools.scratch())
+        table.row(what, ours, theirs, goal, memory_goal=MEMORY_GOAL + objects * 40 / 2**20)
 
-    dump = ["dump", PAGE, "--field", "text", "-o", output]
-    export = [tools.zodbrepl, "export", *backups, "-o", output, "--path"]
-    row("ls -f; Python", ["ls", FOLDER, *file], [sys.executable, "-c", LIST, source], Goal.times(5))
-    row("dump -f; Python", dump + file, [sys.executable, "-c", DUMP, source, output], Goal.times(5))
+    dump = ["dump", PAGE, "-o", output]
+    export = [tools.zodbrepl, "export", *backups, "-o", output]
+    row("ls -f; Python", ["ls", FOLDER, *file], [tools.plone_python, "-c", LIST, data], Goal.times(5))
+    row("dump -f; Python", dump + file, [tools.plone_python, "-c", DUMP, data, output], Goal.times(5))
     row("ls -r; export", ["ls", FOLDER, *backups], [*export, FOLDER], Goal.share(1))
     row("dump -r; export", dump + backups, [*export, PAGE], Goal.share(1))
-    row("du --by class; analyze", ["du", "--by", "class", *file],
-        [sys.executable, "-m", "ZODB.scripts.analyze", source], Goal.times(10))
-    for args in (["du"], ["ls", "/pages"], ["ls", "--deleted"], ["show", PAGE, "--referrers"]):
-        row(" ".join(args), args + file)
+
+    analyze = Contender([tools.python, "-m", "ZODB.scripts.analyze", data])
+    commands = [Contender([tools.zodbrepl, *args, *file]) for args, _, _ in WHOLE]
+    in_turns(runs, [*commands, analyze], tools.scratch())
+    for ours, (args, times, object_bytes) in zip(commands, WHOLE, strict=True):
+        table.row(" ".join(args).removesuffix(" " + PAGE) + "; analyze", ours, analyze, Goal.times(times),
+                  memory_goal=MEMORY_GOAL + objects * object_bytes / 2**20)
     shutil.rmtree(tools.work)

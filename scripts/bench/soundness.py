@@ -4,28 +4,18 @@ import glob
 import os
 import shutil
 from collections.abc import Callable
-from typing import Protocol
 
+import realsite
 import start
-from measure import MEMORY_GOAL, Contender, Goal, Table, in_turns, timed
+from measure import Contender, Goal, Table, in_turns, timed
 
 UNGUARDED = "10db72c"  # the last release whose full backup compares nothing
 PAGE = 4096
 PAGES = 5
-OBJECT_BYTES = 20  # of memory, beyond MEMORY_GOAL
-
-
-class Tools(start.Tools, Protocol):
-    """The part of bench.Tools that this table uses."""
-
-    python: str
-    limit: str
-
-    def grow(self, path: str, mib: float) -> None: ...
 
 
 def backup(binary: str, data: str, repository: str, *more: str) -> list[str]:
-    return [binary, "backup", "--nice", "none", "-f", data, "-r", repository, *more]
+    return [binary, "backup", "--nice", "none", "--no-blobs", "-f", data, "-r", repository, *more]
 
 
 def resetting(repository: str) -> Callable[[], None]:
@@ -44,7 +34,7 @@ def resetting(repository: str) -> Callable[[], None]:
     return reset
 
 
-def fulls(tools: Tools, table: Table, data: str, runs: int) -> None:
+def fulls(tools: realsite.Tools, table: Table, data: str, runs: int) -> None:
     """A full backup into a repository that has a chain of the file: a full backup, and a delta of a tenth."""
     release = start.build_release(tools, UNGUARDED)
     if release is None:
@@ -55,7 +45,7 @@ def fulls(tools: Tools, table: Table, data: str, runs: int) -> None:
     for (codec, name), argv in sides.items():
         os.makedirs(tools.path(f"{codec}-{name}"))
         timed(argv, tools.scratch())
-    tools.grow(data, os.path.getsize(data) / 10 / 2**20)
+    tools.edit(data, os.path.getsize(data) / 10 / 2**20)
     for codec in ("gzip", "none"):
         pair = []
         for name in ("ours", "theirs"):
@@ -75,19 +65,11 @@ def zero_pages(data: str) -> None:
             f.write(bytes(PAGE))
 
 
-def table(tools: Tools, table: Table, source: str, runs: int) -> None:
+def table(tools: realsite.Tools, table: Table, size: int, runs: int) -> None:
     data, repository, recovered = tools.path("Data.fs"), tools.path("repository"), tools.path("recovered.fs")
-    for end in ("", ".index"):
-        shutil.copy(source + end, data + end)
+    tools.real(data, size)
     os.makedirs(repository)
     timed(backup(tools.zodbrepl, data, repository), tools.scratch())
-
-    ours = Contender([tools.zodbrepl, "check-fs", "--objects", "-f", data])
-    theirs = Contender([tools.python, "-m", "ZODB.scripts.fsrefs", data])
-    in_turns(runs, [ours, theirs], tools.scratch())
-    objects = int(timed(ours.argv, tools.scratch())[3].split(" objects examined")[0].split()[-1])
-    table.row("check-fs --objects; fsrefs", ours, theirs, Goal.times(10),
-              memory_goal=MEMORY_GOAL + (OBJECT_BYTES * objects >> 20))
 
     ours = Contender([tools.zodbrepl, "verify", "-f", data, "-r", repository])
     theirs = Contender([tools.limit, "sha256", data])

@@ -55,17 +55,17 @@ func TestTheBenchMeasuresPacks(t *testing.T) {
 func TestTheBenchMeasuresEverythingAndLeavesNothing(t *testing.T) {
 	testkit.Long(t, "it runs the benchmarks")
 	t.Parallel()
-	cmd, dir, out := bench(t, "--size", "4", "--sizes", "5", "--long", "10,20",
-		"--tables", "commands,growth,history,latency,cache,blobs,export,zeo,start") // live takes minutes at any size
+	cmd, dir, out := bench(t, "--size", "4", "--sizes", "12", "--long", "10,20",
+		"--tables", "commands,zstd,growth,history,latency,cache,blobs,export,look,zeo,start") // live takes minutes
 	require.NoError(t, cmd.Run(), out)
 	for _, row := range []string{
 		"full backup, gzip", "full backup, zstd", "full backup, none", "stored, gzip", "stored, zstd", "verify, gzip",
 		"verify, zstd",
 		"recover, gzip", "recover, zstd", "recover, none", "index from scratch", "structure check",
 		"nothing changed; -Q",
-		"nothing changed; default", "1 MiB changed, gzip; -Q", "1 MiB changed, gzip; default", "replay of",
+		"nothing changed; default", "2 MiB changed, gzip; -Q", "2 MiB changed, gzip; default", "replay of",
 		"how it grows", "long histories", "watch --once from nothing", "status, ",
-		"no backup", "repozo -BFz", "after ", "clients  ", "databases  ", "export; recover",
+		"no backup", "repozo -BFz", "after ", "clients  ", "databases  ", "export; recover", "du; analyze",
 	} {
 		require.Contains(t, out.String(), "\n"+row, "a row or a table is missing")
 	}

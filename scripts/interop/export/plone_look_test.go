@@ -18,6 +18,7 @@ import (
 
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/scripts/interop/built"
 )
 
 func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
@@ -28,7 +29,7 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	require.NoError(t, os.WriteFile(home+"/site.yaml", fmt.Appendf(nil,
 		"data: %s/Data.fs\nblobs: %[1]s/blobs\nrepository: %s\nscratch: %[1]s\n", home, repo), 0o600))
 	config := "--config=" + home + "/site.yaml"
-	run(t, python, "plone_site.py", "make", home)
+	built.CopyPloneSite(t, root, home)
 	run(t, python, "plone_site.py", "extend", home)
 	site := servePlone(t, python, home)
 	const page = "/Plone/news/year-1/page-0"

@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/scripts/interop/built"
 )
 
 func TestTheEditorsOfPloneGetTheirWorkBackAfterAFailover(t *testing.T) {
@@ -28,7 +29,7 @@ func TestTheEditorsOfPloneGetTheirWorkBackAfterAFailover(t *testing.T) {
 		return "--config=" + home + "/site.yaml"
 	}
 	a, b := configure(former), configure(promoted)
-	run(t, python, "plone_site.py", "make", former)
+	built.CopyPloneSite(t, root, former)
 	run(t, binary, "backup", a)
 	run(t, binary, "watch", "--once", b)
 

@@ -1,6 +1,6 @@
-"""Makes a Plone instance in DIRECTORY, or prints as JSON what its site has.
+"""Changes the site /Plone of a copy of the real database in DIRECTORY, and prints as JSON what it has.
 
-Usage: plone_site.py make|extend|edit|facts DIRECTORY
+Usage: plone_site.py extend|edit|facts DIRECTORY
 """
 
 import io
@@ -13,14 +13,11 @@ from typing import Any
 import transaction
 import Zope2
 from AccessControl.SecurityManagement import newSecurityManager
-from PIL import Image
 from Testing.makerequest import makerequest
-from zope.component import createObject, getUtility
+from zope.component import getUtility
 from zope.component.hooks import setSite
-from zope.event import notify
 from zope.globalrequest import setRequest
 from zope.intid.interfaces import IIntIds
-from zope.lifecycleevent import ObjectModifiedEvent
 from Zope2.Startup.run import make_wsgi_app
 
 CONFIGURATION = """
@@ -35,54 +32,6 @@ clienthome {home}
   </filestorage>
 </zodb_db>
 """
-
-
-def relate(source, target):
-    from z3c.relationfield import RelationValue
-
-    source.relatedItems = [RelationValue(getUtility(IIntIds).getId(target))]
-    notify(ObjectModifiedEvent(source))
-
-
-def make(app):
-    # Plone's modules can be imported only after Zope has its configuration.
-    from plone.app.discussion.interfaces import IConversation
-    from plone.app.textfield.value import RichTextValue
-    from plone.dexterity.utils import createContentInContainer as create
-    from plone.namedfile.file import NamedBlobFile, NamedBlobImage
-    from Products.CMFPlone.factory import addPloneSite
-
-    site = addPloneSite(app, "Plone", extension_ids=["plone.app.contenttypes:default", "plone.app.discussion:default"])
-    setSite(site)
-    transaction.commit()
-    noise = random.Random(1)
-    outside = create(site, "Document", title="Outside")
-    create(site, "Document", title="Later")
-    news = create(site, "Folder", title="News")
-    for n in range(4):
-        folder = create(news, "Folder", title=f"Year {n}")
-        for k in range(9):
-            text = RichTextValue(f"<p>Grüße, 世界 {n} {k}</p>", "text/html", "text/x-html-safe")
-            create(folder, "Document", title=f"Page {k}", text=text)
-        picture = io.BytesIO()
-        Image.new("RGB", (640, 480), (50 * n, 0, 0)).save(picture, "PNG")
-        create(folder, "Image", title="Picture", image=NamedBlobImage(picture.getvalue(), filename="picture.png"))
-        create(folder, "File", title="Notes", file=NamedBlobFile(noise.randbytes(300_000 * n + 1), filename="n.bin"))
-        transaction.commit()
-    year = news["year-0"]
-    relate(outside, year["page-0"])
-    relate(year["page-1"], outside)
-    relate(year["page-2"], year["page-3"])
-    for title in ("Second", "Third"):
-        year["page-4"].title = title
-        notify(ObjectModifiedEvent(year["page-4"]))
-        transaction.commit()
-    comment = createObject("plone.Comment")
-    comment.text = "A comment"
-    IConversation(year["page-5"]).addComment(comment)
-    site.portal_workflow.doActionFor(year["page-6"], "publish")
-    year["page-7"].manage_setLocalRoles("editor", ["Editor"])
-    transaction.commit()
 
 
 def extend(site):
@@ -165,12 +114,8 @@ def main(action, home):
     app = makerequest(Zope2.app())
     app.REQUEST["PARENTS"] = [app]
     setRequest(app.REQUEST)
-    if action == "make":
-        app.acl_users.userFolderAddUser("admin", "secret", ["Manager"], [])
     newSecurityManager(None, app.acl_users.getUser("admin").__of__(app.acl_users))
-    if action == "make":
-        make(app)
-    elif action == "extend":
+    if action == "extend":
         extend(app["Plone"])
     elif action == "edit":
         edit(app["Plone"])

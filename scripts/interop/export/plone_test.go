@@ -24,6 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/scripts/interop/built"
 )
 
 // plone is a running instance, as its Manager uses it.
@@ -138,7 +139,8 @@ func TestADeletedFolderComesBackIntoPlone(t *testing.T) {
 	backup := func() { run(t, binary, "backup", "-f", in("Data.fs"), "--blobs", in("blobs"), "-r", in("repo")) }
 	require.NoError(t, os.Mkdir(in("repo"), 0o700))
 	require.NoError(t, os.Mkdir(in("import"), 0o700))
-	was := facts("make", home)
+	built.CopyPloneSite(t, root, home)
+	was := facts("facts", home)
 	backup()
 
 	site := servePlone(t, python, home)

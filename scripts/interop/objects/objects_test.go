@@ -21,6 +21,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/scripts/interop/built"
 )
 
 const (
@@ -184,7 +185,7 @@ func TestAPloneSiteReadsAsInZODB(t *testing.T) {
 	testkit.Long(t, "it needs Plone")
 	t.Parallel()
 	dir := t.TempDir()
-	python(t, plone, nil, "plone_site.py", dir)
+	built.CopyPloneSite(t, root, dir)
 	report := agree(t, dir, python(t, plone, nil, "records.py", filepath.Join(dir, "Data.fs")))
 	assert.Greater(t, report.Examined, int64(1000))
 }
