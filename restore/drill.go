@@ -191,7 +191,7 @@ func (d *drill) earlier(ctx context.Context, tid filestorage.TID) Moment {
 // recover recovers a moment into a directory, checks the result, and removes all of it but the blobs.
 func (d *drill) recover(ctx context.Context, dir string, at Moment) (m repository.DrilledMoment, err error) {
 	dataDir, blobDir := filepath.Join(dir, "data"), filepath.Join(dir, "blobs")
-	if err := os.Mkdir(dataDir, 0o700); err != nil {
+	if err := durable.MakeSubdir(dataDir, 0o700); err != nil {
 		return m, unusableScratch(dir, err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dataDir)) }()

@@ -13,7 +13,7 @@ var scalarSizes = [256]uint8{pickle.OpNone: 1, pickle.OpNewTrue: 1, pickle.OpNew
 // longestHeader is the most bytes that runUsual reads of an opcode before it knows its size.
 const longestHeader = 9
 
-// runUsual runs the opcodes of scalars, strings and the memo, which are four fifths of a real site's, in a loop without
+// runUsual runs the opcodes of scalars, strings and the memo, which are most of a real site's, in a loop without
 // calls. It stops before any other opcode, and before one that may fail. So it decides nothing: do has the rules, and
 // gives the same result without it.
 func (m *machine) runUsual() {

@@ -52,8 +52,8 @@ func (s *State) positions(yield func(uint32, int64) bool) {
 	}
 }
 
-// sift parses the usual records on all cores. isDone takes each of those, and returns false to leave it for later. sift
-// yields the sum of what isDone has counted, and the positions that are left, for one part of the file after another.
+// sift parses the usual records on all cores. isDone takes each of those, and returns false to leave it for later.
+// For one part of the file after another, sift yields what isDone has counted, and the positions that are left.
 func (s *State) sift(ctx context.Context,
 	isDone func(p *Parser, data []byte, counts *Report) bool) iter.Seq2[int64, sifted] {
 	parsers := streams.Pool[*Parser]{Make: func() *Parser { return &Parser{isSmall: true} }}

@@ -135,6 +135,7 @@ func (d *dump) run(ctx context.Context, item Item, isInto bool) (err error) {
 	t := task{name: item.Name}
 	if isFile {
 		t, d.Field, d.MediaType = newTask(item, f, true, "."), f.Field, f.MediaType
+		d.warnOfMembers(item.Path, c)
 	}
 	if d.Output == "" {
 		return d.print(ctx, t)
@@ -172,6 +173,13 @@ func (d *dump) readItem(ctx context.Context, item *Item) *content.Item {
 		d.warnOfOmissions(item.Path, c)
 	}
 	return c
+}
+
+// warnOfMembers names the members of an item that does not become a directory.
+func (d *dump) warnOfMembers(path string, c *content.Item) {
+	for _, name := range c.LinkedItems() {
+		d.warn("%s is left out: it is an item of its own; dump it by its path", graph.Typable(graph.Join(path, name)))
+	}
 }
 
 // choose returns the file that is meant. isFile is false for a directory.
@@ -274,6 +282,7 @@ func (d *dump) member(ctx context.Context, item Item, dir string, depth int) err
 	case c == nil:
 		return nil
 	case !d.isFolder(ctx, c):
+		d.warnOfMembers(item.Path, c)
 		if len(d.filesOf(c)) > 0 || c.Unread != nil {
 			break
 		}

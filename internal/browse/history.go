@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse/content"
@@ -53,7 +54,22 @@ func History(ctx context.Context, r Request) (o Object, err error) {
 	if n := len(o.Revisions); n > 0 && o.Revisions[n-1].Kind == Unknown && o.Revisions[n-1].IsAfterGap {
 		o.warn("revisions before %s are not known: %s", tidText(o.Revisions[n-1].TID), s.whyNoEarlier(ctx))
 	}
+	o.takeLastEditFromRevisions()
 	return o, err
+}
+
+// takeLastEditFromRevisions corrects the last change of the item: earlier chains may have an edit that a pack removed.
+func (o *Object) takeLastEditFromRevisions() {
+	for _, r := range o.Revisions {
+		if r.Kind == Unknown || r.IsAfterGap {
+			return
+		}
+		if r.Kind == Created || !content.IsVisit(r.Changed) {
+			o.Item.LastChange = &r.Change
+			o.Warnings = slices.DeleteFunc(o.Warnings, func(w string) bool { return w == packedEditNote(o.Name()) })
+			return
+		}
+	}
 }
 
 type history struct {
@@ -61,6 +77,7 @@ type history struct {
 	since    filestorage.TID
 	identity int64
 	isZope   bool
+	isCut    bool              // not all entries are compared
 	later    map[string]uint64 // the digests of the last revision in the list; nil: it cannot be read
 }
 
@@ -105,6 +122,9 @@ func (h *history) follow(ctx context.Context, f *timeline.File, v graph.View) (m
 		}
 		if digests != nil && h.later != nil {
 			later.Kind, later.Changed = Changed, differences(digests, h.later)
+			if later.Changed == nil && h.isCut {
+				later.Kind = Unknown
+			}
 		}
 		if h.later = digests; newest.TID <= h.since {
 			return false, nil
@@ -151,11 +171,15 @@ func (h *history) state(w *graph.Walk) (map[string]uint64, filestorage.Record, e
 		return nil, r, err
 	}
 	if c.ReadEntries() {
+		h.isCut = true
 		h.problem("", fault.New(nil, "only the first %d entries are compared", content.MaxEntries).
 			Remedy("ls --deleted lists the objects that were removed"))
 	}
 	h.problem(h.Path, c.Unread)
 	h.warnOfOmissions(h.Name(), c)
+	if names := c.LinkedItems(); names != nil && !c.IsFolder() {
+		h.warn("changes in these items of their own are left out: %s", strings.Join(names[:min(len(names), 10)], ", "))
+	}
 	if c.IsSite() {
 		h.warn("changes within %s, the site's registries of its items, are left out", graph.Utilities)
 	}

@@ -11,7 +11,7 @@ import (
 	"zodbrepl/internal/browse/graph"
 )
 
-// maxVisits is how many revisions are passed over that were no edit. The first lock and the first scale write one each.
+// maxVisits is how many revisions are passed over that were no edit. The first lock and the first scale write one.
 const maxVisits = 20
 
 // commitDelay is how long after an item's modification date its transaction is expected at most.
@@ -54,14 +54,13 @@ func (a *Answer) lastPackedEdit(v graph.View, name string, c *content.Item, last
 	}
 
 	edited, shared := c.LastRecords()
-	for _, r := range shared {
-		if r.Pos > edited.Pos && r.TID.Time().Sub(modified) <= commitDelay {
-			edited = r
+	if edited.Pos == 0 || edited.TID.Time().Before(modified) { // the last edit has written none of its parts
+		edited = c.Record()
+		isOfFirstVisit := edited.TxnPos == shared[len(shared)-1].TxnPos // that adds an annotation
+		if isOfFirstVisit || edited.TID.Time().Sub(modified) > commitDelay {
+			a.warn("%s", packedEditNote(name))
+			return Change{TID: last.TID, Time: modified.UTC()}
 		}
-	}
-	if edited.TxnPos != uint64(last.Pos) && (edited.Pos == 0 || edited.TID.Time().Before(modified)) {
-		a.warn("%s: a pack has removed its last edit, so the user is not known", graph.Typable(name))
-		return Change{TID: last.TID, Time: modified.UTC()}
 	}
 
 	t, err := v.File().TransactionAt(int64(edited.TxnPos))
@@ -69,4 +68,8 @@ func (a *Answer) lastPackedEdit(v graph.View, name string, c *content.Item, last
 		return Change{}
 	}
 	return a.change(t)
+}
+
+func packedEditNote(name string) string {
+	return graph.Typable(name) + ": a pack has removed its last edit, so the user is not known"
 }

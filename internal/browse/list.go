@@ -142,6 +142,11 @@ func (a *Answer) read(ctx context.Context, v graph.View, item *Item, isZope bool
 		item.IsTool = c.IsTool
 		item.LastChange = new(a.lastEdit(ctx, v, cmp.Or(item.Path, item.Name), c, read))
 		c.ReadListed()
+		for _, o := range c.Omissions {
+			if o.IsDamage() {
+				a.problem(cmp.Or(item.Path, item.Name), o.Err)
+			}
+		}
 		err = c.Unread
 	}
 	if a.problem(cmp.Or(item.Path, item.Name), err); err != nil {

@@ -31,7 +31,8 @@ func TestWhatPeopleHaveAtHandIsAName(t *testing.T) {
 	for want, names := range map[oid][]string{
 		pdf: {"/Plone/news/a.pdf/view", "/Plone/news/a.pdf/@@download/file/a.pdf", "/Plone/news/a.pdf?x=/y#z",
 			"/Plone/news/a.pdf/%40%40download", "/Plone/news/a.pdf/at_download/file", "/news/a.pdf/view",
-			"/Plone/++api++/news/a.pdf", "https://example.com/news/a.pdf", "http://u:p@example.com:8080/Plone/news/a.pdf",
+			"/Plone/++api++/news/a.pdf", "https://example.com/news/a.pdf",
+			"http://u:p@example.com:8080/Plone/news/a.pdf",
 			"/Plone/news/a.pdf/PATCH_application_json_", "/Plone/news/a.pdf/object_delete/__call__",
 			"oid 0x4/a.pdf", "/any/oid-4/a.pdf"},
 		news: {"/Plone/news/folder_contents", "/Plone/news/edit", "/Plone/news/?b_start:int=20",
@@ -40,7 +41,7 @@ func TestWhatPeopleHaveAtHandIsAName(t *testing.T) {
 			"/backups/" + blob.Store.Path(s.pdf.OID, s.pdf.TID),
 			"ZODB.POSException.POSKeyError: 'No blob file at " + s.pdfPath() + "'",
 			"0x0a", "000000000000000a", "oid 0xa", "(oid 0xa)", "oid-a", "ZODB.POSException.POSKeyError: 0x0a",
-			`POSKeyError(b'\x00\x00\x00\x00\x00\x00\x00\n')`},
+			"Couldn't load state for ZODB.blob.Blob 0x0a", `POSKeyError(b'\x00\x00\x00\x00\x00\x00\x00\n')`},
 	} {
 		for _, name := range names {
 			o, err := History(t.Context(), s.ask(name, since(s.G.LastTID())))
@@ -78,6 +79,8 @@ func TestANameThatIsNotClearIsNotGuessed(t *testing.T) {
 	require.ErrorContains(t, err, "does not have /news/a.pdf, but it has /Plone/news/a.pdf")
 	_, err = Show(t.Context(), s.ask("/Plone/nwes/view"))
 	require.ErrorContains(t, err, `the nearest names in /Plone are "news"`)
+	_, err = Show(t.Context(), s.ask("https://example.com/news/b.pdf"))
+	require.ErrorContains(t, err, `the nearest names in /Plone/news are "a.pdf"`)
 	_, err = Show(t.Context(), s.ask("https://bob:secret@example.com/nothing"))
 	require.ErrorIs(t, err, timeline.ErrNotFound)
 	require.NotContains(t, err.Error(), "secret")
@@ -118,6 +121,9 @@ func TestTheReferrersOfAMissingObjectAreFound(t *testing.T) {
 	require.ErrorIs(t, o.Err(), fault.Corrupt)
 	_, err = Show(t.Context(), s.ask("", byOID(0x2a)))
 	require.Contains(t, fault.Next(err), "--referrers")
+
+	_, err = Show(t.Context(), s.ask("/Plone/news/page/text/_raw_holder/value"))
+	require.ErrorContains(t, err, "the path leads to oid 0x2a, which is missing")
 
 	s.commit("", item(pageText))
 	_, err = Referrers(t.Context(), s.ask("", byOID(0x2a)))

@@ -127,9 +127,20 @@ func TestPartsThatAreLeftOutAreNamed(t *testing.T) {
 	_, warnings = s.history("/Plone/news/page")
 	require.Contains(t, warnings, "a part of _index is left out")
 
-	s.commit("", item(page, "rows", free))
-	l := s.list("/Plone/news")
-	require.ErrorContains(t, l.Err(), "is missing", "damage in a field is no mere note")
+	s.commit("", item(page, "rows", free, "text", dict{"_raw_holder", pageText}))
+	files, _, err := s.dump("/Plone/news/page", "", onlyFile)
+	require.ErrorContains(t, err, "is missing", "damage in a field is no mere note")
+	require.Equal(t, map[string]string{"out": "<p>one</p>"}, files)
+}
+
+func TestWithoutZopeTheItemsInAttributesAreNamed(t *testing.T) {
+	s := newSite(t)
+	s.commit("", mapping(0, "mixed", free), item(free, "file", pdfFile, "more", free+1), mapping(free+1))
+	_, d, err := s.dump("/", "", onlyFile)
+	require.NoError(t, err)
+	require.Contains(t, fmt.Sprint(d.Warnings), "/mixed/more is left out")
+	_, warnings := s.history("/mixed")
+	require.Contains(t, warnings, "items of their own are left out: more")
 }
 
 func TestWithoutZopeALinkedObjectDoesNotBringAllThatItLeadsTo(t *testing.T) {
@@ -172,13 +183,19 @@ func TestAVisitIsNoEdit(t *testing.T) {
 					edit = append(edit, item(pageText, "value", "new"))
 				}
 				s.commit("author", edit...)
+				s.Clock = s.Clock.Add(-time.Minute + time.Second)
 				s.commit("visitor", append(visit.records, item(page, append(state, visit.attributes...)...))...)
 				s.commit("visitor", visit.records[len(visit.records)-1])
 				require.Equal(t, "author", s.editor(path))
 				rows, _ := s.history(path)
 				require.Len(t, rows, 4, "the history has each revision")
 
+				s.backup()
 				s.pack()
+				o, err := History(t.Context(), s.ask(path))
+				require.NoError(t, err)
+				require.Equal(t, "author", o.Item.LastChange.User, "the backups have the edit")
+				require.Empty(t, o.Warnings)
 				l := s.list(path, onlyFile)
 				if last := l.Items[0].LastChange; changesText {
 					require.Equal(t, "author", last.User)

@@ -121,7 +121,9 @@ func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, erro
 	}
 	a := s.answer
 	a.Origin, a.Path, a.OID, a.LastTID, a.LastTime = s.origin(f), found.Path, found.OID, last.TID, last.TID.Time()
-	if s.isFound = true; found.Removal != nil {
+	if s.isFound = true; found.Removal != nil && s.name.IsBlobFile() {
+		a.warn("%s has replaced this file of the blob", tidText(found.Removal.TID))
+	} else if found.Removal != nil {
 		a.Removal = new(a.change(*found.Removal))
 	} else if s.read != nil {
 		a.Removal = &Change{}
@@ -159,6 +161,9 @@ func (s *search) notFound() error {
 	case s.name.Path == nil:
 		return e.Remedy("check the name of the file; if a pack has removed its blob, give an earlier recovery point " +
 			"with --at")
+	case s.name.Path.Dangling != nil:
+		return e.Remedy("give an earlier recovery point with --at; show --referrers --oid %#x lists what else "+
+			"refers to it", uint64(*s.name.Path.Dangling))
 	case s.name.Path.Holder != "":
 		return fault.New(nil, "%s is not an object, but an attribute of %s", s.name.Path, s.name.Path.Holder).
 			Remedy("give the path %s: show prints its attributes, and dump --field writes one",

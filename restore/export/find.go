@@ -121,7 +121,7 @@ func (e *exporter) notFound(where string) error {
 		return fault.New(ErrNotFound, "%s does not have %s at that recovery point: transaction %s (%s) had removed it",
 			where, e.subject(), tid, fault.Time(tid.Time())).Remedy("give --at before:%s", tid)
 	case e.name.Path != nil && e.name.Path.Holder != "":
-		return fault.New(ErrNotFound, "%s is not a persistent object: it is stored in the record of %s", e.name.Path,
+		return fault.New(ErrNotFound, "%s is not a persistent object: it is stored in the record of %s", e.name,
 			e.name.Path.Holder).Remedy("export that object: --path %s", fault.Text(fault.Quote(e.name.Path.Holder)))
 	case e.RemovedIn != 0:
 		return fault.New(ErrNotFound, "%s did not have %s before the transaction %s%s", where, e.subject(),
@@ -130,8 +130,8 @@ func (e *exporter) notFound(where string) error {
 		return fault.New(ErrNotFound, "%s does not have %s at that recovery point%s", where, e.subject(),
 			e.name.Path.Hint()).Remedy("to use the newest recovery point that has it, omit --at\notherwise %s", next)
 	case e.Source == nil:
-		return fault.New(ErrNotFound, "%s has not had %s since its last pack%s", where, e.subject(), e.name.Path.Hint()).
-			Remedy("%s\nif it was removed earlier, export from a repository with -r", next)
+		return fault.New(ErrNotFound, "%s has not had %s since its last pack%s", where, e.subject(),
+			e.name.Path.Hint()).Remedy("%s\nif it was removed earlier, export from a repository with -r", next)
 	}
 	return fault.New(ErrNotFound, "no recovery point in %s has %s%s", where, e.subject(), e.name.Path.Hint()).
 		Remedy("%s\nif it was created after the last backup, make a backup first", next)

@@ -13,8 +13,8 @@ SMALL = 20000  # increments of the long chain: ten weeks, with a backup every fi
 OPEN_WITHOUT_INDEX = "import sys; from ZODB.FileStorage import FileStorage; FileStorage(sys.argv[1], read_only=True)"
 
 
-# For each codec, how many times as fast as repozo a full backup is to be; verify and recover, with SHA instructions and
-# without; and the share of repozo's size.
+# For each codec, how many times as fast as repozo a full backup is to be; verify and recover, with SHA instructions
+# and without; and the share of repozo's size.
 FULL_GOALS = {"gzip": 10, "zstd": 18, "none": 1.7}
 READ_GOALS = {"verify": {"gzip": 4.5, "zstd": 7, "none": 3}, "recover": {"gzip": 4, "zstd": 6, "none": 2.5}}
 GOALS_WITHOUT_SHA = {"gzip": 2.5, "zstd": 2.5, "none": 2}
@@ -181,7 +181,8 @@ class Rows:
         goal = READ_GOALS[step][codec] if has_sha() else GOALS_WITHOUT_SHA[codec]
         self.row(what, ours, theirs, Goal.times(goal), self.unpacking(step, codec), *more)
         if without:
-            self.table.row("%s, %s; without SHA" % (step, codec), without, theirs, Goal.times(GOALS_WITHOUT_SHA[codec]))
+            self.table.row("%s, %s; without SHA" % (step, codec), without, theirs,
+                           Goal.times(GOALS_WITHOUT_SHA[codec]))
 
     def verify(self):
         for codec in self.codecs:
@@ -266,7 +267,8 @@ class Rows:
 
         def back_up():
             for codec in codecs:
-                timed(self.backup("--codec", codec, "-f", self.data, "-r", self.path(codec)).argv, self.tools.scratch())
+                timed(self.backup("--codec", codec, "-f", self.data, "-r", self.path(codec)).argv,
+                      self.tools.scratch())
 
         self.fresh("zstd")
         self.run(self.pure("verify", "zstd"))

@@ -136,21 +136,16 @@ def promotion(tools):
     print(out.splitlines()[-1])
 
 
-def measure(tools, server, objects, clients):
+def measure(tools, server, data, clients):
     """Returns the answers a second, their median and 99th percentile in ms, and the server's µs for each."""
     before = seconds(server.process)
-    out = subprocess.run([tools.loads, server.address, str(objects), str(clients), str(SECONDS)],
+    out = subprocess.run([tools.loads, server.address, data, str(clients), str(SECONDS)],
                          stdout=subprocess.PIPE, check=True, text=True).stdout
     rate, middle, late = map(float, out.split())
     return rate, middle, late, (seconds(server.process) - before) / SECONDS / rate * 1e6
 
 
 def table(tools, data, runs):
-    from ZODB.FileStorage import FileStorage
-
-    storage = FileStorage(data, read_only=True)
-    objects = len(storage)
-    storage.close()
     print("%-8s%36s%36s%8s" % ("", "ZEO", "zodbrepl serve --zeo", "times"))
     print("%-8s" % "clients" + 2 * ("%10s%18s%8s" % ("a second", "ms: median, p99", "CPU µs")) + "%8s" % "as many")
     servers = Server(tools, data), Ours(tools, "serve", "--data", data)
@@ -159,7 +154,7 @@ def table(tools, data, runs):
             found = [], []
             for _ in range(runs):
                 for server, results in zip(servers, found):
-                    results.append(measure(tools, server, objects, clients))
+                    results.append(measure(tools, server, data, clients))
             middle = [sorted(results)[len(results) // 2] for results in found]
             print("%-8d" % clients + "".join("%10.0f%18s%8.0f" % (m[0], "%.2f, %.2f" % m[1:3], m[3]) for m in middle) +
                   "%8.1f" % (middle[1][0] / middle[0][0]), flush=True)

@@ -18,7 +18,8 @@ import (
 // stands for a package and all below it. Tests are freer: one may drive a whole chain from below, but none imports a
 // command.
 var allowed = []struct{ from, to string }{
-	{"internal/browse", "internal/... filestorage incremental/blob incremental/repository restore"},
+	{"internal/browse", "internal/... filestorage filestorage/objects incremental/blob incremental/repository " +
+		"restore"},
 	{"internal/browse/content", "filestorage filestorage/objects internal/browse/graph internal/fault " +
 		"internal/text/units internal/zodb/pickle"},
 	{"internal/browse/graph", "filestorage filestorage/objects internal/fault internal/streams internal/zodb/pickle " +

@@ -22,11 +22,12 @@ type Item struct {
 	Attributes []Attribute // sorted by name, but those of a BTree by key
 	Files      []File      // its fields of the known types, the main one first
 	Listed     []File      // those within other attributes; see ReadListed
-	// Unread is the first error about a part of a field. The item may have more files then, and a later change.
+	// Unread is the first error about an object that may be a field. The item may have more files then.
 	Unread    error
 	Omissions []Omission
 	IsTool    bool // an object of Zope that has no file, and is no content of Plone
 
+	isZope      bool
 	walk        *graph.Walk
 	parts       *graph.Parts
 	used        map[filestorage.OID]filestorage.TID // the last change of each object of a file
@@ -51,13 +52,14 @@ func Read(w *graph.Walk, oid filestorage.OID, isZope bool, depth Depth) (*Item, 
 	if err != nil {
 		return nil, err
 	}
-	it := &Item{Value: x, walk: w, used: map[filestorage.OID]filestorage.TID{}}
+	it := &Item{Value: x, isZope: isZope, walk: w, used: map[filestorage.OID]filestorage.TID{}}
 	mapping, isMapping := x.Mapping()
 	listed := x.Listed()
 	it.Attributes = make([]Attribute, 0, (len(x.Items())+len(mapping.Items()))/2)
 	for pair := range slices.Chunk(x.Items(), 2) {
 		if name := nameOf(x.Part(pair[0])); !isMapping || pair[1] != mapping.V {
-			it.Attributes = append(it.Attributes, Attribute{Name: name, Value: x.Part(pair[1]), isMember: listed[name]})
+			a := Attribute{Name: name, Value: x.Part(pair[1]), isMember: listed[name]}
+			it.Attributes = append(it.Attributes, a)
 		}
 	}
 	for pair := range slices.Chunk(mapping.Items(), 2) {
@@ -73,7 +75,7 @@ func Read(w *graph.Walk, oid filestorage.OID, isZope bool, depth Depth) (*Item, 
 	slices.SortStableFunc(it.Attributes, func(a, b Attribute) int { return cmp.Compare(a.Name, b.Name) })
 
 	it.readFiles()
-	it.readParts(isZope, depth)
+	it.readParts(depth)
 	it.IsTool = isZope && !it.IsContent()
 	return it, nil
 }

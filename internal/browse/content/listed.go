@@ -16,6 +16,9 @@ func (it *Item) ReadListed() {
 	if it.IsTool {
 		return
 	}
+	defer func(ofFields error) { it.Unread = ofFields }(it.Unread)
+	it.Unread = nil
+
 	for _, a := range it.Attributes {
 		isFile := func(f File) bool { return a.Name == f.Field || a.Name == annotation(archetypesField+f.Field) }
 		if a.Name == annotations || slices.Contains(incidental, a.Name) || slices.Contains(bookkeeping, a.Name) ||
@@ -25,6 +28,10 @@ func (it *Item) ReadListed() {
 		for i, f := range it.filesIn(a) {
 			f.Field = fmt.Sprintf("%s.%d", a.Name, i+1)
 			it.Listed = append(it.Listed, f)
+		}
+		if it.Unread != nil {
+			it.omit(a.Name, it.Unread)
+			it.Unread = nil
 		}
 	}
 }
@@ -51,7 +58,7 @@ func (it *Item) filesIn(a Attribute) (files []File) {
 		for _, oid := range s.OIDs {
 			x, err := it.walk.Aside().Object(oid)
 			if err != nil {
-				it.Omissions = append(it.Omissions, Omission{a.Name, err})
+				it.omit(a.Name, err)
 			} else if !add(x, true) {
 				search(x)
 			}

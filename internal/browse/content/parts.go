@@ -28,6 +28,10 @@ type Omission struct {
 	Err       error // nil: they are too many, or may be those of another item
 }
 
+// IsDamage reports whether a field has a part that cannot be read. A dangling reference in a catalog or an annotation
+// is usual in an old site, and spoils nothing.
+func (o Omission) IsDamage() bool { return o.Err != nil && !strings.HasPrefix(o.Attribute, "_") }
+
 const annotations = "__annotations__"
 
 func annotation(key string) string { return annotations + "[" + key + "]" }
@@ -65,8 +69,8 @@ func (it *Item) addAnnotations() {
 
 // readParts finds the parts of each attribute. The holder of the annotations comes last, so that it has only the parts
 // that no annotation has.
-func (it *Item) readParts(isZope bool, depth Depth) {
-	it.parts = it.walk.Parts(it.Value, isZope, int(depth))
+func (it *Item) readParts(depth Depth) {
+	it.parts = it.walk.Parts(it.Value, it.isZope, int(depth))
 	var finder pickle.Finder
 	read := func(a *Attribute) {
 		for _, id := range finder.IDs(a.V) {
@@ -96,13 +100,19 @@ func (it *Item) addShare(a *Attribute, oid filestorage.OID) {
 	s := it.parts.Of(oid)
 	a.shares = append(a.shares, s)
 
-	// Damage in a field spoils the item. A catalog or an annotation with a dangling reference is usual in an old site.
-	isField := !strings.HasPrefix(a.Name, "_") || s.IsFirstUnread && a.isOwn()
-	isNoted := slices.ContainsFunc(it.Omissions, func(o Omission) bool { return o.Attribute == a.Name })
-	if s.Unread != nil && isField {
+	if s.IsFirstUnread && a.isOwn() {
 		it.Unread = cmp.Or(it.Unread, s.Unread)
-	} else if (s.Unread != nil || s.IsCut) && !isNoted {
-		it.Omissions = append(it.Omissions, Omission{a.Name, s.Unread})
+	} else if s.Unread != nil || s.IsCut {
+		it.omit(a.Name, s.Unread)
+	}
+}
+
+func (it *Item) omit(attribute string, err error) {
+	i := slices.IndexFunc(it.Omissions, func(o Omission) bool { return o.Attribute == attribute })
+	if i < 0 {
+		it.Omissions = append(it.Omissions, Omission{attribute, err})
+	} else {
+		it.Omissions[i].Err = cmp.Or(it.Omissions[i].Err, err)
 	}
 }
 
@@ -113,8 +123,8 @@ func (o Omission) String() string {
 	return fmt.Sprintf("some parts of %s are left out: they are too many, or may belong to other items", o.Attribute)
 }
 
-// LastRecords returns the newest record that only an edit writes, and those that a visitor may have written too. The
-// position of edited is 0 if there is none.
+// LastRecords returns the newest record that only an edit writes, and those that a visitor may have written too: the
+// item's own, and that of its annotations. The position of a record is 0 if there is none.
 func (it *Item) LastRecords() (edited filestorage.Record, shared []filestorage.Record) {
 	if !slices.ContainsFunc(it.Attributes, func(a Attribute) bool { return slices.Contains(incidental, a.Name) }) {
 		return it.walk.LastRecord(), nil
@@ -153,6 +163,12 @@ func (it *Item) Digests() map[string]uint64 {
 	return digests
 }
 
+// IsVisit reports whether a revision that has changed some attributes was no edit.
+func IsVisit(changed []string) bool {
+	isEdited := func(name string) bool { return name != annotations && !slices.Contains(incidental, name) }
+	return len(changed) > 0 && !slices.ContainsFunc(changed, isEdited)
+}
+
 // DigestsWithoutVisits is Digests without what people write who do not edit the item.
 func (it *Item) DigestsWithoutVisits() map[string]uint64 {
 	digests := it.Digests()
@@ -175,4 +191,19 @@ func (it *Item) EditedDigests() map[string]uint64 {
 		}
 	}
 	return digests
+}
+
+// LinkedItems returns the attributes that refer to items of their own. Only a database without Zope has such.
+func (it *Item) LinkedItems() (names []string) {
+	if it.isZope {
+		return nil
+	}
+	for _, a := range it.Attributes {
+		isFile := slices.ContainsFunc(it.Files, func(f File) bool { return f.Field == a.Name })
+		_, refers := a.Strong()
+		if refers && !a.isMember && !isFile && !strings.HasPrefix(a.Name, "_") && a.Name != "data" {
+			names = append(names, a.Name)
+		}
+	}
+	return names
 }

@@ -65,6 +65,9 @@ func (n *Name) Target() Target {
 	return OID(*n.OID)
 }
 
+// IsBlobFile reports whether the name is that of one content of a blob, which a later one may have replaced.
+func (n *Name) IsBlobFile() bool { return n.blob != nil }
+
 func (n *Name) String() string {
 	switch {
 	case n.Path != nil:
@@ -127,7 +130,8 @@ func (n *Name) readAsID() bool {
 func (n *Name) findInSites(ctx context.Context, v View, a address) (*Found, error) {
 	var all []*Found
 	var paths []string
-	for _, site := range v.sites(ctx) {
+	sites := v.sites(ctx)
+	for _, site := range sites {
 		if found, _ := a.find(ctx, v, site); found != nil { // a damaged site only has no answer
 			all, paths = append(all, found), append(paths, Typable(found.Path))
 		}
@@ -135,6 +139,7 @@ func (n *Name) findInSites(ctx context.Context, v View, a address) (*Found, erro
 
 	switch {
 	case all == nil:
+		n.findNearer(ctx, v, sites, a)
 		return nil, ctx.Err()
 	case !n.isURL && a.isPlain:
 		n.Path.inSites = paths
@@ -144,6 +149,17 @@ func (n *Name) findInSites(ctx context.Context, v View, a address) (*Found, erro
 			Remedy("give one of these paths")
 	}
 	return all[0], nil
+}
+
+// findNearer makes the hint of a missing path that of the site in which it leads furthest.
+func (n *Name) findNearer(ctx context.Context, v View, sites []string, a address) {
+	furthest := n.Path.depth + 1 // any path leads into a site
+	for _, site := range sites {
+		p := NewPath(site + a.path)
+		if _, err := v.Locate(ctx, p); err == nil && p.depth > furthest {
+			n.Path.nearer, furthest = p, p.depth
+		}
+	}
 }
 
 // sites returns the paths of the sites in Zope's root folder that can be read.

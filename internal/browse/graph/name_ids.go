@@ -17,8 +17,8 @@ import (
 var (
 	// 0x2a, 000000000000002a, oid 0x2a, (oid 0x2a), oid-2a
 	markedOID = lazyPattern(`(?i)^\(?(?:(?:oid )?(?:0x([0-9a-f]{1,16})|([0-9a-f]{16}))|oid-([0-9a-f]{1,16}))\)?$`)
-	// ZODB.POSException.POSKeyError: 0x2a, POSKeyError(b'\x00\x00\x00\x00\x00\x00\x00*',)
-	keyError = lazyPattern(`POSKeyError(?:: *(.*)|\((.*?),?\))$`)
+	// ZODB.POSException.POSKeyError: 0x2a, POSKeyError(b'\x00\x00\x00\x00\x00\x00\x00*',), and the line of the log
+	keyError = lazyPattern(`(?:POSKeyError: *(.*)|POSKeyError\((.*?),?\)|Couldn't load state for (?:\S+ )?(\S+))$`)
 	// b'\x00\x00\x00\x00\x00\x00\x00*'
 	pythonBytes = lazyPattern(`^b?(?:'(.*)'|"(.*)")$`)
 	// 0x00/0x2a/0x03f6edcd40000000.blob of a server, 42/0.03f6edcd40000000.blob of a client's cache

@@ -56,6 +56,7 @@ type Path struct {
 	spellings [][]any
 	origin    *filestorage.OID // at which the names begin; nil: at the top
 	inSites   []string         // the paths that it has within sites
+	nearer    *Path            // the same within a site, if that leads further
 
 	// Reached is the longest beginning of the path that any view had, and Class its class, "" if it is not persistent.
 	Reached, Class string
@@ -63,6 +64,8 @@ type Path struct {
 	Gone string
 	// Holder is the object in whose record the path has led to a value that is not persistent; "": it never has.
 	Holder string
+	// Dangling is a missing object to which a name of the path has referred; nil: none has.
+	Dangling *filestorage.OID
 
 	depth   int // of Reached
 	nearest []nearName
@@ -127,6 +130,10 @@ func (p *Path) Hint() string {
 	switch {
 	case p.inSites != nil:
 		return ", but it has " + strings.Join(p.inSites, " and ")
+	case p.Dangling != nil:
+		return fmt.Sprintf("; the path leads to oid %#x, which is missing", uint64(*p.Dangling))
+	case p.nearer != nil:
+		return p.nearer.Hint()
 	case p.Class == MountPoint:
 		return fmt.Sprintf("; %s is a mount point, whose objects are in another database", p.Reached)
 	case len(names) == 0:
@@ -175,6 +182,9 @@ func (p *Path) locate(w *Walk) (*Location, error) {
 		exists, err := w.exists(child, Join(at.Path, p.names[i]))
 		if err != nil {
 			return nil, err
+		}
+		if oid, refers := child.Strong(); refers && !exists {
+			p.Dangling = &oid
 		}
 		if !exists {
 			return nil, p.missed(w.ctx, w.View, x, at.Path, i)

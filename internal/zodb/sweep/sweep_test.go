@@ -53,7 +53,8 @@ func newDatabase(t *testing.T, sizes []int) *database {
 	for oids := range slices.Chunk(rand.New(rand.NewPCG(1, 2)).Perm(len(sizes)), 50) {
 		var records []fixtures.Record
 		for _, oid := range oids {
-			records = append(records, fixtures.Record{OID: filestorage.OID(oid), Data: content(oid, max(sizes[oid], 1))})
+			data := content(oid, max(sizes[oid], 1))
+			records = append(records, fixtures.Record{OID: filestorage.OID(oid), Data: data})
 		}
 		_, err := g.Commit("", "", records...)
 		require.NoError(t, err)

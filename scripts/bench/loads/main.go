@@ -1,7 +1,7 @@
 // Command loads asks a ZEO server for random objects, with many clients at once, and prints how many answers a second
 // came, and how long they took: the median and the 99th percentile in ms.
 //
-//	loads ADDRESS OBJECTS CLIENTS SECONDS
+//	loads ADDRESS DATA.FS CLIENTS SECONDS
 //
 // A client sends its next request when it has the answer to the last one. One thread serves all clients, with hardly
 // more than the system calls for it: the server shares the processor with them. Go's scheduler learns of none.
@@ -22,6 +22,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/filestorage"
 )
 
 // The pickles of the messages (ZEO: asyncio/marshal.py). The request has oid and tid twice: the second time as the
@@ -34,14 +36,14 @@ const (
 )
 
 func main() {
-	var n [3]int
+	var n [2]int
 	for i := range n {
 		var err error
-		if n[i], err = strconv.Atoi(os.Args[i+2]); err != nil {
+		if n[i], err = strconv.Atoi(os.Args[i+3]); err != nil {
 			log.Fatal(err)
 		}
 	}
-	objects, clients := uint64(n[0]), make([]*client, n[1])
+	objects, clients := oidsOf(os.Args[2]), make([]*client, n[0])
 	for i := range clients {
 		clients[i] = connect(os.Args[1], i)
 	}
@@ -50,7 +52,7 @@ func main() {
 	}
 	took := make([]time.Duration, 0, 1<<20)
 	begun := time.Now()
-	end := begun.Add(time.Duration(n[2]) * time.Second)
+	end := begun.Add(time.Duration(n[1]) * time.Second)
 	for _, c := range clients {
 		c.ask(objects, begun)
 	}
@@ -68,6 +70,23 @@ func main() {
 	seconds := time.Since(begun).Seconds()
 	slices.Sort(took)
 	fmt.Printf("%.0f %.3f %.3f\n", float64(len(took))/seconds, ms(took[len(took)/2]), ms(took[len(took)*99/100]))
+}
+
+// oidsOf returns the objects in the index of a Data.fs. A pack leaves gaps between their oids.
+func oidsOf(data string) (oids []uint64) {
+	f, closer, err := filestorage.Open(data)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer closer.Close()
+	index, _, err := f.LoadIndex(data + ".index")
+	if err != nil {
+		log.Fatal(err)
+	}
+	for oid := range index.All() {
+		oids = append(oids, uint64(oid))
+	}
+	return oids
 }
 
 func ms(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
@@ -106,8 +125,8 @@ func message(text string) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...)
 }
 
-func (c *client) ask(objects uint64, now time.Time) {
-	oid := rand.Uint64N(objects)
+func (c *client) ask(objects []uint64, now time.Time) {
+	oid := objects[rand.IntN(len(objects))]
 	for _, at := range []int{4 + 3 + 2, len(c.request) - 2 - len(ids) + 2} {
 		binary.BigEndian.PutUint64(c.request[at:], oid)
 	}

@@ -52,7 +52,8 @@ func TestTheAnswersAreThoseOfPlone(t *testing.T) {
 		for _, want := range answersOf(t, site) {
 			o := ask[browse.Object](t, "show", strings.TrimPrefix(want.Path, "/Volto")+"/view?a=b", data)
 			require.Equal(t, []string{want.Path, want.Type, want.Title}, []string{o.Path, o.Item.Type, o.Item.Title})
-			assert.Equal(t, "Volto "+want.Editor, o.Logins.Replace(o.Item.LastChange.User), "%s in %s", want.Path, home)
+			editor := o.Logins.Replace(o.Item.LastChange.User)
+			assert.Equal(t, "Volto "+want.Editor, editor, "%s in %s", want.Path, home)
 			if want.SHA256 != "" {
 				assert.Equal(t, want.SHA256, fmt.Sprintf("%x", sha256.Sum256(files[want.Path[1:]])), want.Path)
 				continue
