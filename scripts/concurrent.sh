@@ -22,6 +22,8 @@ incremental codecs concurrent verify verify_blobs TestABackupHasTheBlobs TestAMi
 internal/health/audit parallel
 internal/repo/catalog listing
 internal/browse TestLongWalks
+internal/browse/graph map
+internal/zodb/sweep sweep
 incremental/codec pieces TestGzipMembers TestGzipToAFullDisk TestZstdToAFullDisk TestAZstdReaderThatIsClosed
 incremental/repository named readers
 restore/monitor board health live preflight

@@ -63,6 +63,7 @@ func Dump(ctx context.Context, r Request, o DumpOptions) (Dumped, error) {
 	s.goesOn = true
 	err := s.once(ctx, func(f *timeline.File, found *graph.Found) error {
 		d.file, d.view, d.isZope, d.downloaded = f, found.View, found.IsZope, s.name.Field
+		d.logins = loginSearch{} // the result has no user of an item
 		item := itemAt(found)
 		item.Name, item.Path = cmp.Or(item.Name, oidName(item.OID)), d.Name()
 		return d.run(ctx, item, isInto)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -37,9 +38,10 @@ type transaction struct {
 	user, text string
 	records    []filestorage.Record
 	file       *filestorage.File
-	blobs      int64      // of a repository only, without those of back pointers into increments that were not read
-	sum        dataSum    // of a repository only
-	data       []checksum // of a repository only: a checksum of the data of each record, up to the last that has some
+	// blobs is of a repository only, without those of back pointers into increments that were not read.
+	blobs []filestorage.OID
+	sum   dataSum    // of a repository only
+	data  []checksum // of a repository only: a checksum of the data of each record, up to the last that has some
 }
 
 func read(f *filestorage.File, t filestorage.Transaction) (x transaction, err error) {
@@ -66,17 +68,19 @@ func (x transaction) change(most int) Change {
 		User:        x.user,
 		Description: x.text,
 		Records:     int64(len(x.records)),
-		Blobs:       x.blobs,
 		OIDs:        []filestorage.OID{},
 	}
+	blobs := slices.Clone(x.blobs)
 	for i, r := range x.records {
 		if most == 0 || i < most {
 			c.OIDs = append(c.OIDs, r.OID)
 		}
 		if x.file != nil && x.file.NamesBlob(r) {
-			c.Blobs++
+			blobs = append(blobs, r.OID)
 		}
 	}
+	slices.Sort(blobs)
+	c.Blobs = int64(len(slices.Compact(blobs))) // ZEO writes two records for a blob
 	return c
 }
 

@@ -342,3 +342,17 @@ func TestDiffEndsWhenItsContextIsCanceled(t *testing.T) {
 	_, err = diff.Compare(ctx, diff.Options{A: a, B: b})
 	require.ErrorIs(t, err, context.Canceled)
 }
+
+func TestTheTwoRecordsThatZEOWritesForABlobAreOneBlob(t *testing.T) {
+	v := restoretest.NewVault(t)
+	v.Commit(2)
+	before := filepath.Join(t.TempDir(), "before.fs")
+	require.NoError(t, os.WriteFile(before, v.Bytes(), 0o600))
+	restoretest.CommitBlobs(t, v.G, t.TempDir(), 5001, 5002, 5001, 5002)
+	v.Backup()
+	for _, side := range []string{v.G.Path(), string(v.Repo)} {
+		c, err := compare(t, side, before)
+		require.NoError(t, err)
+		require.Equal(t, []int64{2, 2}, []int64{c.A.Blobs, c.txns[0].Blobs}, side)
+	}
+}

@@ -236,7 +236,7 @@ func (s *Side) stored(ctx context.Context, from int64) iter.Seq2[transaction, er
 			check.OnRecord = func(r filestorage.Record, head []byte) error {
 				x.records = append(x.records, r)
 				if judge.Judge(r, head) == filestorage.BlobYes {
-					x.blobs++
+					x.blobs = append(x.blobs, r.OID)
 				}
 				return nil
 			}
