@@ -127,6 +127,20 @@ func TestRemovalsAreListedAcrossPacks(t *testing.T) {
 	require.ErrorContains(t, l.Err(), "scratch")
 }
 
+func TestARemovalIsFoundThroughEachContainerOfItsFolder(t *testing.T) {
+	const first, second, shared, unnamed, gone = free, free + 1, free + 2, free + 3, free + 4
+	s := newSite(t)
+	s.commit("", mapping(0, "first", first, "second", second), mapping(first, "shared", shared),
+		mapping(second, "shared", shared), mapping(shared, nil, unnamed), mapping(unnamed, "gone", gone), item(gone))
+	s.pack()
+	s.commit("remover", mapping(unnamed))
+	for _, path := range []string{"/first", "/second"} {
+		rows, _ := s.removed(path, onlyFile)
+		require.Equal(t, []string{fmt.Sprintf(`%s/shared/oid-%x/gone by "remover" moved false`, path, uint64(unnamed))},
+			rows)
+	}
+}
+
 func TestAFileThatHasLostItsEndSaysSo(t *testing.T) {
 	s := newSite(t)
 	cut := s.Bytes()

@@ -126,53 +126,6 @@ func (s *removals) read(ctx context.Context, f *timeline.File, found *graph.Foun
 	return err
 }
 
-// survey reads the items at the end of the file on all cores. It notes those of the first file as present, and finds
-// the items below which a visit would find nothing.
-func (s *removals) survey(ctx context.Context) (err error) {
-	s.items, s.isEventful = nil, make([]bool, s.file.Slots())
-	identities := make([]uint32, s.file.Slots())
-	o := graph.MapOptions{NoParts: true, Irregular: func(slot graph.Slot) { s.isEventful[slot] = true }}
-	o.Listing = func(slot graph.Slot, x graph.Value) {
-		identities[slot] = uint32(x.Identity())
-		s.isEventful[slot] = x.Record().Prev != 0 && x.Record().TID > s.Since
-	}
-	if s.round == 1 {
-		s.items, err = s.makeMap(ctx, s.file.View, o)
-	} else { // a visit reports what matters of an earlier file
-		s.items, _ = s.file.Map(ctx, o)
-	}
-	if s.items == nil || err != nil {
-		return cmp.Or(err, ctx.Err())
-	}
-
-	for slot, role := range s.items.Roles {
-		if role != graph.Item {
-			continue
-		}
-		oid, sum := s.items.OID(graph.Slot(slot)), int64(identities[slot])
-		if s.round == 1 && sum != 0 { // else it cannot be read, and visit reports that
-			s.known.Set(oid, sum|isPresent)
-		} else if was, _ := s.known.Get(oid); int64(uint32(was)) != sum {
-			s.isEventful[slot] = true
-		}
-	}
-	for _, slot := range slices.Backward(s.items.Order) {
-		if s.isEventful[slot] {
-			s.isEventful[s.items.From[slot]] = true
-		}
-	}
-	return ctx.Err()
-}
-
-// isQuiet reports whether the survey has shown that a visit to an item of a view would find nothing.
-func (s *removals) isQuiet(v graph.View, oid filestorage.OID) bool {
-	if s.items == nil || v.End() != s.items.End() {
-		return false
-	}
-	slot := s.items.Slot(oid)
-	return s.items.Roles[slot] == graph.Item && !s.isEventful[slot]
-}
-
 // visit searches an item of a view. removal has taken it away, unless that is nil. mustBeKnown: a newer file has its
 // container, and so has seen the item, unless it was removed between the two files.
 func (s *removals) visit(ctx context.Context, v graph.View, item Item, removal *filestorage.Transaction,

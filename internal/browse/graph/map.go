@@ -25,6 +25,7 @@ type Map struct {
 	isZope bool
 	paths  map[Slot]string // of Within and its containers
 	isSite map[Slot]bool
+	links  *links // while it is made, unless NoParts is set
 	read   int64
 	// hasOneRevision is true for an object that is known to have no earlier record.
 	hasOneRevision []bool
@@ -56,8 +57,9 @@ type MapOptions struct {
 	// Listing gets each item and holder that can be read, in the way of Each. Its state may be left out if that has
 	// neither a reference nor a UID. Optional.
 	Listing func(Slot, Value)
-	// Irregular gets each item and holder that cannot be read, or lists something that does not hang on it. Optional.
-	Irregular func(Slot)
+	// Shared gets each item and holder with each member or holder of it that hangs on another. That is 0 for one that
+	// has no name or is missing, and if the first cannot be read. Optional.
+	Shared func(s, listed Slot)
 	// Unread gets each reachable object that cannot be read. Others may be reachable through it. Optional.
 	Unread   func(filestorage.OID, error)
 	Progress func(done, total int64) // objects; optional
@@ -79,15 +81,22 @@ func (v View) Map(ctx context.Context, o MapOptions) (*Map, error) {
 	if m.Each == nil {
 		m.Each = func(Slot, Record) {}
 	}
+	if m.Shared == nil {
+		m.Shared = func(_, _ Slot) {}
+	}
 
+	if !o.NoParts {
+		m.hasOneRevision = make([]bool, n)
+		m.links = m.readLinks(ctx)
+	}
 	if o.NoItems {
 		m.claim(m.Slot(0), 0, Part)
 	} else if err := m.claimItems(ctx); err != nil {
 		return nil, err
 	}
 	if !o.NoParts {
-		m.hasOneRevision = make([]bool, n)
 		m.claimParts(ctx)
+		m.links = nil
 	}
 	return m, ctx.Err()
 }

@@ -20,7 +20,7 @@ type listing struct {
 	isRead           bool
 	members, holders []Slot
 	isSite           bool
-	hasOthers        bool // it lists a member that is not among members
+	hasUnnamed       bool // it lists a member without a name, which is not among members
 }
 
 // claimItems finds the items, breadth first: those in Within, and then those in each of its containers.
@@ -55,6 +55,9 @@ func (m *Map) claimItems(ctx context.Context) error {
 // claimMembers claims what some items and holders list, in their order.
 func (m *Map) claimMembers(ctx context.Context, batch []Slot) {
 	listings := make([]listing, len(batch))
+	for i, s := range batch {
+		listings[i].isRead = m.listsNothing(s)
+	}
 	if len(batch) >= sweptBatch {
 		m.sweepListings(ctx, batch, listings)
 	}
@@ -68,24 +71,32 @@ func (m *Map) claimMembers(ctx context.Context, batch []Slot) {
 		if l.isSite {
 			m.isSite[s] = true
 		}
-		isWhole := l.isRead && !l.hasOthers
-		for _, member := range l.members {
-			isWhole = m.claim(member, s, Item) && isWhole
+		if !l.isRead || l.hasUnnamed {
+			m.Shared(s, 0)
 		}
-		for _, h := range l.holders {
-			isWhole = m.claim(h, s, holder) && isWhole
-		}
-		if !isWhole && m.Irregular != nil {
-			m.Irregular(s)
+		m.claimAll(l.members, s, Item)
+		m.claimAll(l.holders, s, holder)
+	}
+}
+
+func (m *Map) claimAll(listed []Slot, from Slot, role Role) {
+	for _, s := range listed {
+		if !m.claim(s, from, role) {
+			m.Shared(from, s)
 		}
 	}
+}
+
+// listsNothing reports whether an object is known to have no references, and nobody asks for its state.
+func (m *Map) listsNothing(s Slot) bool {
+	return m.links != nil && m.links.start[s] == noLinks && m.Listing == nil
 }
 
 // sweepListings reads the listings of the usual records.
 func (m *Map) sweepListings(ctx context.Context, batch []Slot, listings []listing) {
 	positions := func(yield func(uint32, int64) bool) {
 		for i, s := range batch {
-			if !yield(uint32(i), m.Indexed(m.OID(s))) {
+			if !m.listsNothing(s) && !yield(uint32(i), m.Indexed(m.OID(s))) {
 				return
 			}
 		}
@@ -133,10 +144,10 @@ func (m *Map) readListing(ctx context.Context, v View, s Slot, r Record) (l list
 	container := m.OID(m.ItemOf(s))
 	for _, member := range members {
 		slot := m.Slot(member.OID)
-		if member.Name != "" && m.Roles[slot] == Unclaimed && v.Contains(ctx, container, member, m.isZope) {
+		if member.Name == "" {
+			l.hasUnnamed = true
+		} else if m.Roles[slot] != Unclaimed || v.Contains(ctx, container, member, m.isZope) {
 			l.members = append(l.members, slot)
-		} else {
-			l.hasOthers = true
 		}
 	}
 	for _, oid := range holders {

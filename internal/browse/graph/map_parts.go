@@ -147,7 +147,7 @@ func (m *Map) readLinks(ctx context.Context) *links {
 // claimParts follows all references from the objects that have their place, breadth first. Those of sites come last:
 // their registries refer to parts of other items, such as comments.
 func (m *Map) claimParts(ctx context.Context) {
-	l := m.readLinks(ctx)
+	l := m.links
 	follow := func(s Slot) {
 		for to := range l.from(s) {
 			m.claim(to, s, Part)

@@ -70,7 +70,7 @@ func (v View) Contains(ctx context.Context, container filestorage.OID, m Member,
 	if is := m.IsStrong() && !m.IsValue; !is || isZope {
 		return is
 	}
-	if r, err := v.Load(m.OID); err != nil || !bytes.Contains(r.pickles, []byte("__parent__")) {
+	if !v.mayHaveParent(m.OID) {
 		return true
 	}
 	x, _ := v.Walk(ctx).Object(m.OID) // without it, there is no parent
@@ -84,6 +84,17 @@ func (v View) Contains(ctx context.Context, container filestorage.OID, m Member,
 	_, hasParent := x.Item("__parent__")
 	r, _ := v.Load(to)
 	return !hasParent && slices.Contains(r.References, Reference{OID: container})
+}
+
+// mayHaveParent reports whether an object can be read, and has the name __parent__. It parses few records.
+func (v View) mayHaveParent(oid filestorage.OID) bool {
+	_, data, err := v.header(oid, current)
+	if err == nil && (len(data) == 0 || data[0] == '.') { // elsewhere, huge or compressed
+		var r Record
+		r, err = v.Load(oid)
+		data = r.pickles
+	}
+	return err == nil && bytes.Contains(data, []byte("__parent__"))
 }
 
 // Listed returns the attributes of a folder that are its members.
