@@ -56,7 +56,7 @@ func (x *Index) swap(oid OID, pos int64) (old int64, ok bool) {
 		x.n++
 		return 0, false
 	}
-	k := lowerBound(l.off, off)
+	k := l.search(off)
 	if l.off[k] == off {
 		old, l.pos[k] = int64(l.pos[k]), uint64(pos)
 		return old, true
@@ -68,6 +68,18 @@ func (x *Index) swap(oid OID, pos int64) (old int64, ok bool) {
 	l.off, l.pos = slices.Insert(l.off, k, off), slices.Insert(l.pos, k, uint64(pos))
 	x.n++
 	return 0, false
+}
+
+// search returns the number of distances that are less than off. Each is at least one more than the one before, so
+// in a leaf with few gaps, only few need be compared.
+func (l *indexLeaf) search(off uint32) int {
+	last := len(l.off) - 1
+	if off > l.off[last] {
+		return last + 1
+	}
+	from := last - int(min(l.off[last]-off, uint32(last)))
+	to := int(min(off, uint32(last)))
+	return from + lowerBound(l.off[from:to], off)
 }
 
 // lowerBound returns the number of elements of sorted that are less than v. Its loop has no branch to mispredict:
@@ -135,7 +147,7 @@ func (x *Index) Get(oid OID) (pos int64, ok bool) {
 		return 0, false
 	}
 	l := x.leaves[i]
-	k := lowerBound(l.off, off)
+	k := l.search(off)
 	if k == len(l.off) || l.off[k] != off {
 		return 0, false
 	}
@@ -146,7 +158,7 @@ func (x *Index) Get(oid OID) (pos int64, ok bool) {
 func (x *Index) Next(oid OID) (next OID, ok bool) {
 	i, off, ok := x.leaf(oid)
 	if ok {
-		if k := lowerBound(x.leaves[i].off, off); k < len(x.leaves[i].off) {
+		if k := x.leaves[i].search(off); k < len(x.leaves[i].off) {
 			return x.first[i] + OID(x.leaves[i].off[k]), true
 		}
 	}

@@ -50,11 +50,11 @@ func (v value) isUnhashable() bool { return v.noKey || v.kind >= isList && v.kin
 // machine runs pickles as Python's unpickler does, and builds no object. It keeps its memory for the next record.
 type machine struct {
 	pickle.Reader
-	data       []byte
-	persistent func(id value) error
-	protocol   byte // that the current pickle states; 0: none
-	hasStr8    bool // the record has a str of Python 2 that is not ASCII
-	isPlain    bool // it runs without runUsual, for a comparison
+	data     []byte
+	each     func(Reference) // may be nil
+	protocol byte            // that the current pickle states; 0: none
+	hasStr8  bool            // the record has a str of Python 2 that is not ASCII
+	isPlain  bool            // it runs without runUsual, for a comparison
 
 	stack []value
 	marks []uint32 // heights of the stack
@@ -63,8 +63,8 @@ type machine struct {
 	kept  []value // the items of tuples and lists that may be a class or a reference
 }
 
-func (m *machine) begin(data []byte, persistent func(id value) error) {
-	m.Reader, m.data, m.persistent, m.hasStr8 = *pickle.NewReader(data), data, persistent, false
+func (m *machine) begin(data []byte, each func(Reference)) {
+	m.Reader, m.data, m.each, m.hasStr8 = *pickle.NewReader(data), data, each, false
 	m.stack, m.marks, m.memo, m.saved, m.kept = m.stack[:0], m.marks[:0], m.memo[:0], 0, m.kept[:0]
 }
 
@@ -385,9 +385,7 @@ func (m *machine) build(op byte, arg []byte) {
 		m.require(result.isCallable(), errStack)
 	case pickle.OpBinPersID:
 		if id := m.pop(); m.Err() == nil {
-			if err := m.persistent(id); err != nil {
-				m.Fail(err)
-			}
+			m.persistent(id)
 		}
 	case pickle.OpPersID:
 		m.Fail(fmt.Errorf("%w: it has a reference of protocol 0", ErrNotExamined))
@@ -395,4 +393,14 @@ func (m *machine) build(op byte, arg []byte) {
 		m.Fail(errStack)
 	}
 	m.push(result)
+}
+
+// persistent passes on the reference of a persistent id.
+func (m *machine) persistent(id value) {
+	r, err := m.reference(id)
+	if err != nil {
+		m.Fail(err)
+	} else if m.each != nil {
+		m.each(r)
+	}
 }

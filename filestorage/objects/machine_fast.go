@@ -13,11 +13,11 @@ var scalarSizes = [256]uint8{pickle.OpNone: 1, pickle.OpNewTrue: 1, pickle.OpNew
 // longestHeader is the most bytes that runUsual reads of an opcode before it knows its size.
 const longestHeader = 9
 
-// runUsual runs the opcodes of scalars, strings and the memo, which are most of a real site's, in a loop without
-// calls. It stops before any other opcode, and before one that may fail. So it decides nothing: do has the rules, and
-// gives the same result without it.
+// runUsual runs the opcodes of scalars, strings, marks and the memo, which are most of a real site's, in a loop
+// without calls. It stops before any other opcode, and before one that may fail. So it decides nothing: do has the
+// rules, and gives the same result without it.
 func (m *machine) runUsual() {
-	data, stack, memo := m.data, m.stack, m.memo
+	data, stack, memo, marks := m.data, m.stack, m.memo, m.marks
 	start, floor := int(m.Offset()), m.floor()
 	at := start
 
@@ -47,6 +47,16 @@ loop:
 			}
 			stack = append(stack, value{kind: isText, from: uint32(from), to: uint32(to)})
 			at = to
+		case pickle.OpMark:
+			if len(marks) >= maxValues {
+				break loop
+			}
+			floor = len(stack)
+			marks = append(marks, uint32(floor))
+			at++
+		case pickle.OpEmptyDict:
+			stack = append(stack, value{kind: isDict})
+			at++
 		default:
 			if scalarSizes[op] == 0 {
 				break loop
@@ -56,9 +66,11 @@ loop:
 		}
 	}
 
-	m.saved += len(memo) - len(m.memo)
-	m.stack, m.memo = stack, memo
-	m.Take(uint64(at - start))
+	if at > start {
+		m.saved += len(memo) - len(m.memo)
+		m.stack, m.memo, m.marks = stack, memo, marks
+		m.Take(uint64(at - start))
+	}
 }
 
 // number returns the number of one or four bytes after an opcode, but at most MaxRecord, and the size of both.

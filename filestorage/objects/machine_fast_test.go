@@ -15,7 +15,7 @@ func TestTheFastLoopChangesNoResult(t *testing.T) {
 	random := rand.New(rand.NewPCG(testkit.Seed(t), 0))
 	ops := []string{"N", "\x88", "K\x01", "M\x01\x02", "J\x01\x02\x03\x04", "G12345678", text("a"), text("ä"),
 		text("\xff"), text("a long text with \x80 in its middle"), id(7), strong(7), "Q", "(", "t", "0",
-		"\x85", "\x86", "\x94", "q\x00", "q\x01", "q\x02", "r" + le32(1), "r" + le32(-1), "h\x00", "h\x01",
+		"}", "s", "\x85", "\x86", "\x94", "q\x00", "q\x01", "q\x02", "r" + le32(1), "r" + le32(-1), "h\x00", "h\x01",
 		"j" + le32(2), "X" + le32(-1), "C\xff"}
 	fast, plain := new(Parser), new(Parser)
 	plain.isPlain = true

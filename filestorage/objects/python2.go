@@ -8,11 +8,15 @@ func (p *Parser) NeedsPython2() bool { return p.hasStr8 }
 
 func isASCII(b []byte) bool {
 	var all uint64
-	for ; len(b) >= 8; b = b[8:] {
-		all |= binary.LittleEndian.Uint64(b)
+	if len(b) < 8 {
+		for _, c := range b {
+			all |= uint64(c)
+		}
+		return all < 0x80
 	}
-	for _, c := range b {
-		all |= uint64(c)
+	all = binary.LittleEndian.Uint64(b[len(b)-8:])
+	for ; len(b) > 8; b = b[8:] {
+		all |= binary.LittleEndian.Uint64(b)
 	}
 	return all&0x8080808080808080 == 0
 }

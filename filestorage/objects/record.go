@@ -77,13 +77,7 @@ func (p *Parser) Parse(data []byte, each func(Reference)) (class Class, err erro
 	if data, err = p.plain(data); err != nil {
 		return class, err
 	}
-	p.begin(data, func(id value) error {
-		r, err := p.reference(id)
-		if err == nil && each != nil {
-			each(r)
-		}
-		return err
-	})
+	p.begin(data, each)
 	first, err := p.load()
 	if err != nil {
 		return class, err
@@ -154,14 +148,14 @@ func (p *Parser) inflate() error {
 	return err
 }
 
-func (p *Parser) class(v value) Class {
-	items := p.items(v)
+func (m *machine) class(v value) Class {
+	items := m.items(v)
 	switch {
 	case v.kind == isGlobal:
-		module, name, _ := bytes.Cut(p.text(v), []byte("\n"))
+		module, name, _ := bytes.Cut(m.text(v), []byte("\n"))
 		return Class{module, name}
 	case len(items) == 2 && items[0].isString() && items[1].isString():
-		return Class{p.text(items[0]), p.text(items[1])}
+		return Class{m.text(items[0]), m.text(items[1])}
 	}
 	return Class{}
 }
@@ -169,40 +163,40 @@ func (p *Parser) class(v value) Class {
 var errReference = errors.New("a persistent id is not a reference of ZODB")
 
 // reference interprets a persistent id.
-func (p *Parser) reference(id value) (r Reference, err error) {
-	items := p.items(id)
+func (m *machine) reference(id value) (r Reference, err error) {
+	items := m.items(id)
 	switch {
 	case id.kind == isTuple && len(items) == 2:
-		id, r.Class = items[0], p.class(items[1])
+		id, r.Class = items[0], m.class(items[1])
 	case id.kind == isList && len(items) == 1:
 		id, r.Weak = items[0], true
 	case id.kind == isList && len(items) == 2 && items[0].isString():
-		switch form, args := string(p.text(items[0])), p.items(items[1]); {
+		switch form, args := string(m.text(items[0])), m.items(items[1]); {
 		case form == "w" && len(args) == 1:
 			id, r.Weak = args[0], true
 		case form == "w" && len(args) == 2 && args[1].isString():
-			id, r.Weak, r.Database = args[0], true, p.text(args[1])
+			id, r.Weak, r.Database = args[0], true, m.text(args[1])
 		case form == "n" && len(args) == 2 && args[0].isString():
-			id, r.Database = args[1], p.text(args[0])
+			id, r.Database = args[1], m.text(args[0])
 		case form == "m" && len(args) == 3 && args[0].isString():
-			id, r.Database, r.Class = args[1], p.text(args[0]), p.class(args[2])
+			id, r.Database, r.Class = args[1], m.text(args[0]), m.class(args[2])
 		}
 	}
-	r.OID, err = p.oid(id)
+	r.OID, err = m.oid(id)
 	return r, err
 }
 
-func (p *Parser) oid(v value) (filestorage.OID, error) {
+func (m *machine) oid(v value) (filestorage.OID, error) {
 	if v.kind == isBuilt {
 		return 0, fmt.Errorf("%w: only Python can compute one of its references", ErrNotExamined)
 	}
 	if !v.isString() {
 		return 0, errReference
 	}
-	b := p.text(v)
+	b := m.text(v)
 	if v.kind == isLatin1 {
 		b = make([]byte, 0, 8)
-		for _, c := range string(p.text(v)) {
+		for _, c := range string(m.text(v)) {
 			if c > 0xff {
 				return 0, errReference
 			}

@@ -121,6 +121,7 @@ type usage struct {
 	isBelow []bool // nil: all objects count
 	isBlob  []bool
 	named   []blob.ID // the blobs that the last scan has counted
+	sizes   []int64   // of those
 	// isUnindexed: the scan has met a record that is later than all which the index has of its object.
 	isUnindexed bool
 	// group has for each object its number in Groups, unless the groups are users.

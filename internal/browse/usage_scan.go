@@ -125,8 +125,12 @@ func (t *tally) blob(ctx context.Context, r filestorage.Record, b pendingBlob) {
 }
 
 func (t *tally) addBlobs(ctx context.Context) {
-	sizes, err := t.file.Sizes(ctx, t.ids)
-	t.problem("the sizes of blobs", err)
+	if len(t.sizes) < len(t.named)+len(t.ids) { // else an earlier scan has asked
+		more, err := t.file.Sizes(ctx, t.ids)
+		t.problem("the sizes of blobs", err)
+		t.sizes = append(t.sizes[:len(t.named)], more...)
+	}
+	sizes := t.sizes[len(t.named):]
 	for i, b := range t.blobs {
 		if sizes[i] < 0 {
 			t.Unsized++

@@ -3,6 +3,7 @@ package pickle
 import (
 	"bufio"
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
 )
@@ -192,6 +193,9 @@ func (r *Reader) streamLines(n int) []byte {
 
 // Uint returns the unsigned number in an argument of at most 8 bytes.
 func Uint(arg []byte) (n uint64) {
+	if len(arg) == 4 {
+		return uint64(binary.LittleEndian.Uint32(arg))
+	}
 	for i, c := range arg {
 		n |= uint64(c) << (8 * i)
 	}
