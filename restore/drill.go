@@ -235,13 +235,14 @@ func (d *drill) check(ctx context.Context, r *recovery, isNewest bool, m *reposi
 		return err
 	}
 	defer closer.Close()
+	saved := summarizeIndex(f, r.Output+".index") // first, so that only one index is in memory at a time
 	report, current, err := f.CheckCurrent(ctx, nil)
 	if err != nil {
 		return fault.New(nil, "the Data.fs that was backed up is damaged").Because(err).
 			Remedy("%s", cmp.Or(fault.NextStep(err), fault.Text("run zodbrepl check-fs on the master")))
 	}
 	m.Objects = int64(report.Objects)
-	if err := checkIndex(f, r.Output+".index", report); err != nil {
+	if err := saved.check(report); err != nil {
 		return err
 	}
 	if m.Boundary, err = repository.BoundaryOf(f, report.End, report.LastTID); err != nil {
@@ -280,15 +281,30 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 	return err
 }
 
-// checkIndex checks that the recovered index is that of the Data.fs. FileStorage trusts it.
-func checkIndex(f *filestorage.File, path string, report filestorage.FileReport) error {
+// indexSummary is what a drill compares of an index file.
+type indexSummary struct {
+	objects int
+	end     int64
+	err     error // of loading it
+}
+
+func summarizeIndex(f *filestorage.File, path string) indexSummary {
+	index, end, err := f.LoadIndex(path)
+	if err != nil {
+		return indexSummary{err: err}
+	}
+	return indexSummary{objects: index.Len(), end: end}
+}
+
+// check checks that the recovered index is that of the Data.fs. FileStorage trusts it.
+func (s indexSummary) check(report filestorage.FileReport) error {
 	if report.Objects == 0 {
 		return nil // FileStorage does not use the index of an empty file
 	}
-	index, end, err := f.LoadIndex(path)
-	if err == nil && (end != report.End || index.Len() != report.Objects) {
-		err = fmt.Errorf("it has %d objects up to position %d, but the Data.fs has %d up to position %d", index.Len(),
-			end, report.Objects, report.End)
+	err := s.err
+	if err == nil && (s.end != report.End || s.objects != report.Objects) {
+		err = fmt.Errorf("it has %d objects up to position %d, but the Data.fs has %d up to position %d", s.objects,
+			s.end, report.Objects, report.End)
 	}
 	if err != nil {
 		return fault.New(fault.Corrupt, "the recovered index").Because(err).
