@@ -136,8 +136,8 @@ func TestARemovalIsFoundThroughEachContainerOfItsFolder(t *testing.T) {
 	s.commit("remover", mapping(unnamed))
 	for _, path := range []string{"/first", "/second"} {
 		rows, _ := s.removed(path, onlyFile)
-		require.Equal(t, []string{fmt.Sprintf(`%s/shared/oid-%x/gone by "remover" moved false`, path, uint64(unnamed))},
-			rows)
+		want := fmt.Sprintf(`%s/shared/oid-%x/gone by "remover" moved false`, path, uint64(unnamed))
+		require.Equal(t, []string{want}, rows)
 	}
 }
 

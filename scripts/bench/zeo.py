@@ -66,7 +66,8 @@ class Standby(Ours):
             begin = data.seek(source.tell())
             end = next(end for end in self.ends if end >= self.size * part)
             source.write(data.read(end - begin))
-        subprocess.run([self.tools.zodbrepl, "backup", "-f", self.source, "-r", self.repository], check=True)
+        subprocess.run([self.tools.zodbrepl, "backup", "--no-blobs", "-f", self.source, "-r", self.repository],
+                       check=True)
         return end - begin
 
     def answers(self):
@@ -108,7 +109,7 @@ def replay(tools, data):
     clients = None
     try:
         alone, _ = standby.replay(0.75)
-        clients = subprocess.Popen([tools.loads, standby.address, "100", str(CLIENTS[-1]), "1000"])
+        clients = subprocess.Popen([tools.loads, standby.address, standby.copy, str(CLIENTS[-1]), "1000"])
         standby.until(lambda: standby.answers() > 1000)
         _, before = standby.rate(lambda: time.sleep(SECONDS))
         beside, during = standby.replay(1)

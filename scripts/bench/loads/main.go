@@ -9,6 +9,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"log"
@@ -72,14 +73,18 @@ func main() {
 	fmt.Printf("%.0f %.3f %.3f\n", float64(len(took))/seconds, ms(took[len(took)/2]), ms(took[len(took)*99/100]))
 }
 
-// oidsOf returns the objects in the index of a Data.fs. A pack leaves gaps between their oids.
+// oidsOf returns the objects of a Data.fs. A pack leaves gaps between their oids.
 func oidsOf(data string) (oids []uint64) {
 	f, closer, err := filestorage.Open(data)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer closer.Close()
-	index, _, err := f.LoadIndex(data + ".index")
+	var index filestorage.Index
+	size, err := f.Size()
+	if err == nil {
+		err = f.ExtendIndex(context.Background(), &index, filestorage.MagicSize, size)
+	}
 	if err != nil {
 		log.Fatal(err)
 	}
