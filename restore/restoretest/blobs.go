@@ -36,6 +36,7 @@ func CommitBlobs(t require.TestingT, g *fixtures.Grower, dir string, oids ...fil
 		txn.Store(oid, []byte("\x80\x03cZODB.blob\nBlob\nq\x00.\x80\x03N."))
 		path := filepath.Join(dir, filestorage.Bushy.Path(oid, txn.TID()))
 		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
+		require.NoError(t, os.RemoveAll(path)) // an oid may come twice, as from ZEO, and its file is read-only
 		require.NoError(t, os.WriteFile(path, BlobContent(blob.ID{OID: oid, TID: txn.TID()}), 0o440))
 	}
 	require.NoError(t, txn.Vote())
