@@ -43,11 +43,8 @@ func NewStableFile(f *os.File) (*StableFile, error) {
 	return StableFileOf(f, fi.Size(), f.Name()), nil
 }
 
-// StableFileOf returns the StableFile of the first size bytes of any content, which may be that StableFile already.
+// StableFileOf returns the StableFile of the first size bytes of any content.
 func StableFileOf(content io.ReaderAt, size int64, name string) *StableFile {
-	if s, ok := content.(*StableFile); ok && s.size == size {
-		return s
-	}
 	return &StableFile{f: content, name: name, size: size, sums: make([]atomic.Uint32, size/block+1)}
 }
 
@@ -90,22 +87,33 @@ func (s *StableFile) ReadAt(p []byte, off int64) (n int, err error) {
 }
 
 func (s *StableFile) readBlocks(p []byte, off int64) error {
-	if n, err := s.f.ReadAt(p, off); err == io.EOF && n < len(p) {
-		return s.unsteady(off).Because(io.ErrUnexpectedEOF)
-	} else if err != nil && err != io.EOF {
+	if err := ReadWhole(s.f, s.name, p, off); err != nil {
 		return err
 	}
 	for ; len(p) > 0; p, off = p[min(block, len(p)):], off+block {
 		sum, first := max(1, crc32.ChecksumIEEE(p[:min(block, len(p))])), &s.sums[off/block]
 		if !first.CompareAndSwap(0, sum) && first.Load() != sum {
-			return s.unsteady(off)
+			return Changed(s.name, off)
 		}
 	}
 	return nil
 }
 
-func (s *StableFile) unsteady(off int64) *fault.Error {
-	return fault.New(nil, "%s changed while it was read, after position %d", s.Name(), off).Remedy(checkHost)
+// ReadWhole fills p from a file that is known to have these bytes. If the file ends before, it has changed.
+func ReadWhole(f io.ReaderAt, name string, p []byte, off int64) error {
+	n, err := f.ReadAt(p, off)
+	switch {
+	case err != io.EOF:
+		return err
+	case n < len(p):
+		return Changed(name, off).Because(io.ErrUnexpectedEOF)
+	}
+	return nil
+}
+
+// Changed returns the error for a file whose bytes after a position differ between two readings.
+func Changed(name string, off int64) *fault.Error {
+	return fault.New(nil, "%s changed while it was read, after position %d", name, off).Remedy(checkHost)
 }
 
 const checkHost = "run the command again; if this recurs, check the disk and the memory of this host"

@@ -9,8 +9,6 @@ import (
 	"sync"
 
 	"golang.org/x/crypto/blake2b"
-
-	"zodbrepl/internal/streams"
 )
 
 const (
@@ -22,10 +20,9 @@ const (
 // and is the same in every run. So the inner place resumes it as it does a plain file, and no secret is stored.
 //
 // A key and a nonce never meet two plain texts. Between runs, the keys are a hash of every byte that was read,
-// and not of a sum that a caller states. Within a run, streams.StableFile fails a read that differs from the hashed
-// one.
+// and not of a sum that a caller states. Within a run, pinnedText fails a read that differs from the hashed one.
 type ciphertext struct {
-	plain   *streams.StableFile
+	plain   *pinnedText
 	head    []byte // the header and the nonce
 	payload cipher.AEAD
 
@@ -41,13 +38,14 @@ type sealedChunk struct {
 var sealedChunks = sync.Pool{New: func() any { return &sealedChunk{bytes: make([]byte, sealedSize)} }}
 
 // newCiphertext reads the whole content, which must not be empty.
-func newCiphertext(ctx context.Context, plain *streams.StableFile, to binding) (*ciphertext, error) {
+func newCiphertext(ctx context.Context, content io.ReaderAt, size int64, to binding) (*ciphertext, error) {
 	// The hash must not follow from the SHA-256 or the MD5 of the content, which writer.key can read.
 	seed, err := blake2b.New256(to.key.mac("seed", to.target, to.name, to.fingerprint))
 	if err != nil {
 		return nil, err
 	}
-	if _, err := io.Copy(seed, &streams.Meter{Ctx: ctx, R: io.NewSectionReader(plain, 0, plain.Size())}); err != nil {
+	plain, err := pin(ctx, content, size, to.name, seed)
+	if err != nil {
 		return nil, err
 	}
 	c := &ciphertext{plain: plain}
@@ -61,7 +59,7 @@ func (c *ciphertext) ReadAt(p []byte, off int64) (n int, err error) {
 		n = copy(p, c.head[off:])
 	}
 	for n < len(p) {
-		if off+int64(n) >= storedSize(c.plain.Size()) {
+		if off+int64(n) >= storedSize(c.plain.size) {
 			return n, io.EOF
 		}
 		at := off + int64(n) - head
@@ -85,14 +83,14 @@ func (c *ciphertext) take(index int64) (*sealedChunk, error) {
 	if chunk := c.kept(index); chunk != nil {
 		return chunk, nil
 	}
-	chunk, left := sealedChunks.Get().(*sealedChunk), c.plain.Size()-index*chunkSize
-	plain := chunk.bytes[:min(chunkSize, left)]
-	if _, err := c.plain.ReadAt(plain, index*chunkSize); err != nil {
+	chunk := sealedChunks.Get().(*sealedChunk)
+	plain, err := c.plain.read(index, chunk.bytes)
+	if err != nil {
 		return nil, err
 	}
 	var nonce [12]byte // an index of 11 bytes, and a mark of the last chunk
 	binary.BigEndian.PutUint64(nonce[3:], uint64(index))
-	if left <= chunkSize {
+	if (index+1)*chunkSize >= c.plain.size {
 		nonce[11] = 1
 	}
 	chunk.index, chunk.bytes = index, c.payload.Seal(plain[:0], nonce[:], plain, nil)

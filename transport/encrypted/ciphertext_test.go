@@ -2,6 +2,8 @@ package encrypted
 
 import (
 	"bytes"
+	"crypto/subtle"
+	"hash/crc32"
 	"io"
 	"os"
 	"strings"
@@ -10,14 +12,13 @@ import (
 	"filippo.io/age"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/streams"
 	"zodbrepl/internal/testing/testkit"
 )
 
 var aTarget = strings.Repeat("1", idDigits)
 
 func ciphertextOf(t *testing.T, plain []byte, to binding) *ciphertext {
-	c, err := newCiphertext(t.Context(), streams.StableFileOf(bytes.NewReader(plain), int64(len(plain)), "file"), to)
+	c, err := newCiphertext(t.Context(), bytes.NewReader(plain), int64(len(plain)), to)
 	require.NoError(t, err)
 	return c
 }
@@ -66,6 +67,28 @@ func TestNoKeyEncryptsTwoPlainTexts(t *testing.T) {
 	n, err := all[0].ReadAt(make([]byte, 1), headerSize+nonceSize+sealedSize)
 	require.ErrorContains(t, err, "changed while it was read")
 	require.Zero(t, n)
+}
+
+func TestAChunkThatChangesDuringAnUploadIsNotEncrypted(t *testing.T) {
+	polynomial := []byte{0x41, 0x06, 0x71, 0xdb, 0x01} // of CRC-32, which therefore misses this change
+	to := newSite(t).writerKey.bind(aTarget, dataName, digest{1})
+	for _, at := range []int{0, chunkSize - len(polynomial), chunkSize, 2*chunkSize + 7} {
+		plain := bytes.Clone(testkit.Noise(2*chunkSize + 100))
+		crc := crc32.ChecksumIEEE(plain)
+		c := ciphertextOf(t, plain, to)
+
+		subtle.XORBytes(plain[at:], plain[at:], polynomial)
+		require.Equal(t, crc, crc32.ChecksumIEEE(plain))
+		n, err := c.ReadAt(make([]byte, 1), int64(headerSize+nonceSize+at/chunkSize*sealedSize))
+		require.ErrorContains(t, err, "changed while it was read", "at %d", at)
+		require.Zero(t, n)
+	}
+}
+
+func TestAFileThatIsShorterThanItsStatedSizeIsNotEncrypted(t *testing.T) {
+	to := newSite(t).writerKey.bind(aTarget, dataName, digest{1})
+	_, err := newCiphertext(t.Context(), bytes.NewReader(testkit.Noise(chunkSize+1)), chunkSize+2, to)
+	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 }
 
 func TestAnUploadReplacesItsDamagedChecksum(t *testing.T) {

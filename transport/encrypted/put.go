@@ -96,7 +96,7 @@ func (u *upload) run(ctx context.Context) error {
 
 func (u *upload) encrypt(ctx context.Context) (stored io.ReaderAt, header []byte, err error) {
 	if u.size > inMemory {
-		c, err := newCiphertext(ctx, streams.StableFileOf(u.content, u.size, u.to.name), u.to)
+		c, err := newCiphertext(ctx, u.content, u.size, u.to)
 		if err != nil {
 			return nil, nil, err
 		}
