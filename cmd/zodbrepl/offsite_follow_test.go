@@ -130,7 +130,7 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 	}
 }
 
-func TestTheRunbookForTheLossOfBothHostsEndsWithBackups(t *testing.T) {
+func TestTheRunbookForTheLossOfAllHostsEndsWithBackups(t *testing.T) {
 	s := newOffsite(t, "encrypted bucket")
 	s.run(0, "backup A -r repo --target WRITE --node-name lost")
 	want := s.read(s.data)
@@ -138,11 +138,12 @@ func TestTheRunbookForTheLossOfBothHostsEndsWithBackups(t *testing.T) {
 	s.writeZEOConf()
 	t.Setenv("ZODBREPL_CONFIG", site.Absolute("site.yaml"))
 	require.NoError(t, os.WriteFile("site.yaml", nil, 0o600))
-	_, page, _ := strings.Cut(string(s.read(sources+"/docs/targets.md")), "## Both hosts are lost")
+	require.NoError(t, os.Remove("keys/writer.key"))
+	_, page, _ := strings.Cut(string(s.read(sources+"/docs/guide.md")), "## All hosts are lost")
 	page, _, _ = strings.Cut(page, "\n## ")
-	page = strings.NewReplacer("\\\n", "", "/media/safe", "keys", "/etc/zodbrepl", "out", "s3://backups/site",
-		"TARGET",
-		"/srv/zeo/etc/", "", "/srv/zeo", "a", "/var/backups/zodb", "repo").Replace(page)
+	page = strings.NewReplacer("\\\n", "", "/etc/zodbrepl/", "", "/srv/zeo/etc/zeo.conf", "zeo.conf -r repo",
+		"'s3://acme-backup/plone?patches=yes'", "TARGET", "s3://acme-backup/plone", "TARGET",
+		"/srv/zeo", "a").Replace(page)
 	for _, m := range regexp.MustCompile(`(?m)^ +zodbrepl (.*)`).FindAllStringSubmatch(page, -1) {
 		s.run(0, m[1])
 	}

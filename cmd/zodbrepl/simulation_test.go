@@ -66,10 +66,10 @@ func TestASiteLivesThroughOrdinaryEvents(t *testing.T) {
 }
 
 func TestASiteStaysWithinItsDownloadBudget(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/s3.md")
+	manual, err := os.ReadFile("../../docs/format-bucket.md")
 	require.NoError(t, err)
 	if !strings.Contains(string(manual), sitetest.Budget) {
-		t.Error("docs/s3.md has another budget than the site")
+		t.Error("docs/format-bucket.md has another budget than the site")
 	}
 	simulatedProduct(t).Traffic(t, testkit.Size(10, 240), testkit.Size(3, 20))
 }

@@ -17,7 +17,7 @@ import (
 )
 
 func rescueScript(t *testing.T) (script string) {
-	for _, step := range runbook.Steps(t, filepath.Join(root, "docs/encryption.md"), "Recovery without zodbrepl") {
+	for _, step := range runbook.Steps(t, filepath.Join(root, "docs/rescue.md"), "Recovery without zodbrepl") {
 		script += step.Command + "\n"
 	}
 	return script

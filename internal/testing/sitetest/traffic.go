@@ -10,7 +10,7 @@ import (
 	"zodbrepl/internal/testing/s3test"
 )
 
-// Budget is the formula of docs/s3.md for the downloads of a day, as the page spells it.
+// Budget is the formula of docs/format-bucket.md for the downloads of a day, as the page spells it.
 const Budget = `    20 MB
     + 250 bytes × blobs + 750 bytes × log entries             for the audit
     + 30 KB × new log entries + 250 bytes × blobs × new full backups

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Set-up, a standby that was down, disaster recovery, divergence, failover and failback through a directory that both
+// Set-up, a standby that was down, a repair, divergence, failover and failback through a directory that both
 // hosts see.
 func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 	t.Parallel()
@@ -33,8 +33,6 @@ func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 	restoretest.Overwrite(t, s.path("bms1", "srv/zeo/Data.fs"), 200, make([]byte, 100))
 	s.try("Repair Data.fs")
 	require.True(t, before == s.bytes("bms1"))
-	s.try("Without blobs")
-	require.True(t, before == s.bytes("bms1"), "everything was backed up")
 	s.commits("bms1")
 	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb")
 

@@ -149,7 +149,7 @@ func (s *site) follow(steps ...runbook.Step) {
 func (s *site) runbook(heading string) {
 	s.t.Helper()
 	s.now(heading)
-	s.follow(runbook.Steps(s.t, root+"/docs/failover.md", heading)...)
+	s.follow(runbook.Steps(s.t, root+"/docs/*.md", heading)...)
 }
 
 // setUp starts ZEO, and follows the README from after the installation. It returns the last step: the promotion.
