@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -45,6 +46,7 @@ func TestTheImage(t *testing.T) {
 func archives(t *testing.T, dist string) {
 	isolate(t)
 	name := readCompose(t).backup.image
+	version := strings.TrimSuffix(run(t, checkout+"/scripts/version.sh"), "-dirty")
 	for arch, machine := range map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64} {
 		binary := filepath.Join(dist, "zodbrepl-linux-"+arch)
 		archive := binary + ".oci.tar"
@@ -52,7 +54,7 @@ func archives(t *testing.T, dist string) {
 		converted := filepath.Join(t.TempDir(), "converted.tar")
 		run(t, "skopeo", "copy", "docker-archive:"+archive+":"+name, "oci-archive:"+converted+":"+name)
 		for _, path := range []string{archive, converted} {
-			require.Equal(t, arch+" 1.0.0", run(t, "skopeo", "inspect", "--format",
+			require.Equal(t, arch+" "+version, run(t, "skopeo", "inspect", "--format",
 				`{{.Architecture}} {{index .Labels "org.opencontainers.image.version"}}`, "oci-archive:"+path))
 			i := unpack(t, path, name)
 			require.EqualValues(t, plone, i.Process.User["uid"])
