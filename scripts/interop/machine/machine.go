@@ -21,6 +21,7 @@ import (
 	_ "embed"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -89,6 +90,28 @@ func NewLAN(t testing.TB) *LAN {
 // Command returns a command that runs on this host, connected to the switch as 10.77.0.254.
 func (l *LAN) Command(name string, args ...string) *exec.Cmd {
 	return exec.Command("nsenter", append([]string{"-t", fmt.Sprint(l.caretaker.Process.Pid), "-n", name}, args...)...)
+}
+
+// Listen returns a listener of this process on the switch, at 10.77.0.254. The end of the test closes it.
+func (l *LAN) Listen() net.Listener {
+	l.t.Helper()
+	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", l.caretaker.Process.Pid))
+	require.NoError(l.t, err)
+	defer namespace.Close()
+
+	var listener net.Listener
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // never unlocked, so that the thread ends with this goroutine
+		err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNET)
+		if err == nil {
+			listener, err = net.Listen("tcp", "10.77.0.254:0")
+		}
+		done <- err
+	}()
+	require.NoError(l.t, <-done)
+	l.t.Cleanup(func() { _ = listener.Close() })
+	return listener
 }
 
 // Machine is one machine.

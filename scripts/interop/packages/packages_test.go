@@ -1,7 +1,7 @@
 //go:build interop
 
-// Package packages installs what make dist makes, and does the main job with it: a backup is made, verified and
-// recovered.
+// Package packages installs what make dist makes, and follows the README, the guide and the steps of an upgrade with
+// it.
 package packages
 
 import (
@@ -14,14 +14,11 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
 	"zodbrepl/scripts/interop/built"
-	"zodbrepl/scripts/interop/machine"
-	"zodbrepl/scripts/interop/runbook"
 )
 
 func output(t *testing.T, cmd *exec.Cmd) string {
@@ -34,7 +31,7 @@ func output(t *testing.T, cmd *exec.Cmd) string {
 // dist runs make dist in a copy of the checkout, and returns the SHA-256 of each file by its path.
 func dist(t *testing.T, umask string) (dir string, sums map[string]string) {
 	t.Helper()
-	dir, sums = built.Dist(t, "../../..", umask), map[string]string{}
+	dir, sums = built.Dist(t, root, umask), map[string]string{}
 	files, err := filepath.Glob(filepath.Join(dir, "*"))
 	require.NoError(t, err)
 	for _, f := range files {
@@ -77,7 +74,9 @@ func TestThePackages(t *testing.T) {
 		require.Equal(t, sums, again)
 	})
 	t.Run("pip installs the wheel", func(t *testing.T) { wheel(t, made) })
-	t.Run("dpkg and rpm install, upgrade and remove", func(t *testing.T) { system(t, made) })
+	t.Run("dpkg and rpm install and remove", func(t *testing.T) { system(t, made) })
+	t.Run("they upgrade the last release", func(t *testing.T) { upgrade(t, made) })
+	t.Run("a site follows the guide", func(t *testing.T) { followTheGuide(t, made) })
 }
 
 func wheel(t *testing.T, made string) {
@@ -95,107 +94,43 @@ func wheel(t *testing.T, made string) {
 	require.NoFileExists(t, dir+"/venv/bin/zodbrepl")
 }
 
-// system follows the README on two machines, and then upgrades and removes the package.
+// system follows the README on two machines, and then removes the package.
 func system(t *testing.T, made string) {
-	shared, zeo := t.TempDir(), t.TempDir()
-	data := filepath.Join(zeo, "Data.fs")
-	commit(t, data)
-	require.NoError(t, os.Mkdir(filepath.Join(zeo, "blobs"), 0o755))
-	lan := machine.NewLAN(t)
-	bms1, bms2 := lan.Add("bms1"), lan.Add("bms2")
-	bms1.Bind(zeo, "/srv/zeo")
-	sh := func(m *machine.Machine, command string) string {
-		t.Helper()
-		return output(t, m.Command("sh", "-ec", "cd /mnt/dist; "+command))
-	}
-	for _, m := range []*machine.Machine{bms1, bms2} {
-		m.Bind(made, "/mnt/dist")
-		m.Bind(shared, "/mnt/zodb")
-		m.Boot()
-		// What the host of the test has by another way does not count.
-		sh(m, "rm -f /usr/local/bin/zodbrepl; ! id zope || userdel zope")
-		sh(m, `mkdir -p /srv/zeo/etc; printf '%s\n' '<filestorage 1>' 'path /srv/zeo/Data.fs' \
-			'blob-dir /srv/zeo/blobs' '</filestorage>' >/srv/zeo/etc/zeo.conf`)
-	}
-	sh(bms1, "useradd --system --user-group --home-dir /srv/zeo zope; chown -R zope: /srv/zeo /mnt/zodb")
-	units := func() string { // whether they are enabled, and whether they run
-		out, _ := bms2.Command("sh", "-c", "for is in enabled active; do "+
-			"systemctl is-$is zodbrepl-watch@main zodbrepl-backup.timer; done").Output()
-		return strings.Join(strings.Fields(string(out)), " ")
-	}
-	follow := func(step runbook.Step) {
-		t.Helper()
-		command := strings.ReplaceAll(step.Command, "_amd64.deb", "_"+runtime.GOARCH+".deb")
-		if step.User != "root" {
-			command = "runuser -u " + step.User + " -- " + command
-		}
-		for _, m := range []*machine.Machine{bms1, bms2} {
-			if step.Host != "every" && step.Host != m.Name {
-				continue
-			}
-			out := sh(m, command)
-			require.Eventually(t, func() bool {
-				for _, want := range step.Sees {
-					if !runbook.Seen(out, want) {
-						out = sh(m, command)
-						return false
-					}
-				}
-				return true
-			}, 3*time.Minute, 100*time.Millisecond, "README.md:%d: %s", step.Line, command)
-		}
-	}
-	continues := func() { // bms2 gets the next transactions
-		t.Helper()
-		commit(t, data)
-		require.Eventually(t, func() bool {
-			return exec.Command("cmp", "-s", data, bms2.Path("/srv/zeo/Data.fs")).Run() == nil
-		}, 3*time.Minute, 50*time.Millisecond)
-	}
-
-	steps := runbook.Steps(t, "../../../README.md", "A pair of hosts in ten minutes")
-	follow(steps[0])
-	require.Equal(t, "disabled disabled inactive inactive", units(), "nothing is enabled by the installation")
+	p := newPair(t, made, "/mnt/dist")
+	steps := p.readme()
+	p.follow(steps[0])
+	require.Equal(t, "disabled disabled inactive inactive", p.units(), "nothing is enabled by the installation")
 	account := "getent passwd zope | cut -d: -f1,6; stat -c '%U %G %a' /var/backups/zodb"
-	require.Equal(t, "zope:/srv/zeo\nzope zope 750", sh(bms1, account), "the user of the site stays as it is")
-	require.Equal(t, "zope:/var/lib/zope\nzope zope 750", sh(bms2, account))
-	require.Equal(t, sh(bms1, "id -u zope"), sh(bms2, "id -u zope"), "they share a directory")
-	sh(bms2, "dpkg -L zodbrepl | grep /zodbrepl-backup.1; test -x /usr/lib/ocf/resource.d/zodbrepl/zodbrepl")
-	promotion := steps[len(steps)-1]
-	for _, step := range steps[1 : len(steps)-1] {
-		follow(step)
-	}
-	require.Equal(t, "enabled disabled active inactive", units())
-	continues()
-	for _, m := range []*machine.Machine{bms1, bms2} { // both see that all is well
-		sh(m, "systemctl enable --now zodbrepl-serve; "+
-			"timeout 60 sh -c 'until curl -fsS http://localhost:8230/healthz; do sleep 0.1; done'")
-	}
+	require.Equal(t, "zope:/srv/zeo\nzope zope 750", p.sh(p.bms1, account), "the user of the site stays as it is")
+	require.Equal(t, "zope:/var/lib/zope\nzope zope 750", p.sh(p.bms2, account))
+	require.Equal(t, p.sh(p.bms1, "id -u zope"), p.sh(p.bms2, "id -u zope"), "they share a directory")
+	p.sh(p.bms2, "dpkg -L zodbrepl | grep /zodbrepl-backup.1; test -x /usr/lib/ocf/resource.d/zodbrepl/zodbrepl")
+	require.Empty(t, p.sh(p.bms2, "dpkg-query -W -f '${Conffiles}' zodbrepl"), "an upgrade would ask about those")
 
-	// An upgrade restarts a watch that runs, asks nothing, and changes neither its settings nor its Data.fs.
-	sh(bms2, "systemctl preset zodbrepl-backup.timer")
-	require.Empty(t, sh(bms2, "dpkg-query -W -f '${Conffiles}' zodbrepl"))
-	before := sh(bms2, "systemctl show -P MainPID zodbrepl-watch@main")
-	config := sh(bms2, "cat /etc/zodbrepl/zodbrepl.yaml")
-	sh(bms2, "rm -r /var/backups/zodb; dpkg -i *_"+runtime.GOARCH+".deb; test ! -e /var/backups/zodb")
-	require.Equal(t, config, sh(bms2, "cat /etc/zodbrepl/zodbrepl.yaml"))
-	require.NotEqual(t, before, sh(bms2, "systemctl show -P MainPID zodbrepl-watch@main"))
-	require.Equal(t, "enabled disabled active inactive", units())
-	continues()
-	follow(promotion)
+	p.follow(steps[1 : len(steps)-1]...)
+	require.Equal(t, "enabled disabled active inactive", p.units())
+	p.replicates()
+	for _, m := range p.up { // both see that all is well
+		p.sh(m, "systemctl enable --now zodbrepl-serve")
+		p.until(m, "curl -fsS http://localhost:8230/healthz")
+	}
+	p.follow(steps[len(steps)-1])
 
 	// A removal leaves the data.
-	kept := sh(bms2, "sha256sum /srv/zeo/Data.fs")
-	sh(bms2, "dpkg -r zodbrepl; test -e /etc/zodbrepl/zodbrepl.yaml; test ! -e /usr/bin/zodbrepl")
-	require.Empty(t, sh(bms2, "find /etc/systemd/system -name 'zodbrepl*'"), "no unit is left enabled")
-	sh(bms2, "dpkg -P zodbrepl; test ! -e /etc/zodbrepl; id zope")
-	require.Equal(t, kept, sh(bms2, "sha256sum /srv/zeo/Data.fs"))
+	kept := p.sh(p.bms2, "sha256sum /srv/zeo/Data.fs")
+	p.sh(p.bms2, "dpkg -r zodbrepl; test -e /etc/zodbrepl/zodbrepl.yaml; test ! -e /usr/bin/zodbrepl")
+	require.Empty(t, p.sh(p.bms2, "find /etc/systemd/system -name 'zodbrepl*'"), "no unit is left enabled")
+	p.sh(p.bms2, "dpkg -P zodbrepl; test ! -e /etc/zodbrepl; id zope")
+	require.Equal(t, kept, p.sh(p.bms2, "sha256sum /srv/zeo/Data.fs"))
 
 	// The .rpm has the same files and scripts.
-	rpm := "rpm --force-debian --nodeps "
-	sh(bms2, rpm+"-i *."+map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]+".rpm")
-	require.Equal(t, "disabled disabled inactive inactive", units())
-	require.Contains(t, output(t, bms2.Command("sh", "-c", mainJob, "/srv/zeo")), "/usr/bin/zodbrepl")
-	sh(bms2, rpm+"-e zodbrepl; test ! -e /usr/bin/zodbrepl; test -e /etc/zodbrepl/zodbrepl.yaml")
-	require.Equal(t, kept, sh(bms2, "sha256sum /srv/zeo/Data.fs"))
+	p.sh(p.bms2, rpm+"-i "+rpmFile)
+	require.Equal(t, "disabled disabled inactive inactive", p.units())
+	require.Contains(t, output(t, p.bms2.Command("sh", "-c", mainJob, "/srv/zeo")), "/usr/bin/zodbrepl")
+	p.sh(p.bms2, rpm+"-e zodbrepl; test ! -e /usr/bin/zodbrepl; test -e /etc/zodbrepl/zodbrepl.yaml")
+	require.Equal(t, kept, p.sh(p.bms2, "sha256sum /srv/zeo/Data.fs"))
 }
+
+const rpm = "rpm --force-debian --nodeps "
+
+var rpmFile = "*." + map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH] + ".rpm"

@@ -1,0 +1,88 @@
+//go:build interop
+
+package packages
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/scripts/interop/built"
+	"zodbrepl/scripts/interop/machine"
+	"zodbrepl/scripts/interop/runbook"
+)
+
+const (
+	lastRelease = "801be6c6"
+	lastVersion = "zodbrepl 1.0.0,"
+)
+
+// upgrade installs the packages that the last release has built, and then those in made.
+func upgrade(t *testing.T, made string) {
+	old := built.ReleaseDist(t, root, lastRelease)
+	source := output(t, exec.Command(root+"/scripts/version.sh"))
+	version := "zodbrepl " + strings.TrimSuffix(source, "-dirty") + ","
+
+	t.Run("apt", func(t *testing.T) { upgradePair(t, old, made, version) })
+	t.Run("rpm", func(t *testing.T) {
+		p := newPair(t, old, "/mnt/old", made, "/mnt/dist")
+		require.Contains(t, p.sh(p.bms1, rpm+"-i ../old/"+rpmFile+"; zodbrepl --version"), lastVersion)
+		p.follow(p.readme()[1:3]...)
+		requireRestarted(p, p.bms1, "zodbrepl-live@main", func() { p.sh(p.bms1, rpm+"-U "+rpmFile) })
+		require.Contains(t, p.sh(p.bms1, "zodbrepl --version"), version)
+	})
+	t.Run("pip", func(t *testing.T) {
+		venv := t.TempDir()
+		output(t, exec.Command("python3", "-m", "venv", venv))
+		install := func(dist string) string {
+			output(t, exec.Command(venv+"/bin/pip", "install", "-U", "--no-index", "--find-links", dist, "zodbrepl"))
+			return output(t, exec.Command(venv+"/bin/zodbrepl", "--version"))
+		}
+		require.Contains(t, install(old), lastVersion)
+		require.Contains(t, install(made), version)
+	})
+}
+
+// upgradePair follows the manual on a running pair: first on the standby, then on the master.
+func upgradePair(t *testing.T, old, made, version string) {
+	p := newPair(t, old, "/mnt/old", made, "/mnt/dist")
+	readme := p.readme()
+	p.dist = "/mnt/old"
+	p.follow(readme[:len(readme)-1]...)
+	p.replicates()
+	p.sh(p.bms2, "systemctl preset zodbrepl-backup.timer; rm -r /var/backups/zodb")
+
+	p.dist = "/mnt/dist"
+	for _, host := range []struct {
+		*machine.Machine
+		unit string
+	}{{p.bms2, "zodbrepl-watch@main"}, {p.bms1, "zodbrepl-live@main"}} {
+		require.Contains(t, p.sh(host.Machine, "zodbrepl --version"), lastVersion)
+		p.up = []*machine.Machine{host.Machine}
+		requireRestarted(p, host.Machine, host.unit, func() {
+			p.follow(runbook.Steps(t, root+"/docs/upgrade.md", "Upgrade")...)
+		})
+		require.Contains(t, p.sh(host.Machine, "zodbrepl --version"), version)
+		p.replicates()
+	}
+
+	require.Equal(t, "enabled disabled active inactive", p.units())
+	p.sh(p.bms2, "test ! -e /var/backups/zodb")
+	require.Equal(t, "1", p.sh(p.bms1, "ls /mnt/zodb/*.fsz | wc -l"), "the upgrade needs no full backup")
+	p.sh(p.bms1, "runuser -u zope -- zodbrepl verify")
+}
+
+// requireRestarted verifies that an upgrade restarts a unit, which stays enabled, and leaves the configuration alone.
+func requireRestarted(p *pair, m *machine.Machine, unit string, upgrade func()) {
+	p.t.Helper()
+	const show = "cat /etc/zodbrepl/zodbrepl.yaml"
+	process := p.sh(m, "systemctl show -P MainPID "+unit)
+	configuration := p.sh(m, show)
+
+	upgrade()
+	p.sh(m, "systemctl is-active "+unit+"; systemctl is-enabled "+unit)
+	require.NotEqual(p.t, process, p.sh(m, "systemctl show -P MainPID "+unit))
+	require.Equal(p.t, configuration, p.sh(m, show))
+}
