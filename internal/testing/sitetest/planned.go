@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -289,10 +290,23 @@ func (h history) removeConfidential() {
 	for _, where := range h.stores() {
 		h.pruneToNewest(where)
 	}
+	h.removeDiverged(h.master)
+	h.removeDiverged(h.standby)
+	h.scan()
 	h.requireNoAlarm("the removal of content")
 
 	h.calm() // the standby keeps a packed blob for a day
 	if left := append(h.filesWith(payload(0, tid)), h.filesWith(payload(1, tid))...); left != nil {
 		h.fail("steps: the confidential content is still in %s", left)
+	}
+}
+
+// removeDiverged removes what rejoin has saved on a host. While a saved file is damaged, watch moves each packed blob
+// to it.
+func (s *site) removeDiverged(host string) {
+	saved, err := filepath.Glob(s.path(host + live + "Data.fs.diverged-*"))
+	s.must(err)
+	for _, path := range saved {
+		s.remove(host + live + filepath.Base(path))
 	}
 }
