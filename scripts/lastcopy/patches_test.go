@@ -154,9 +154,20 @@ var patchTrials = map[string]func(s *site) trial{
 	},
 	"recover meets an older copy whose chain has lost a delta": func(s *site) trial {
 		packed := s.beginBase(recoverB)
-		s.nextPatch()
+		after := s.nextPatch()
 		require.NoError(s.t, os.Remove(s.path(s.stored("*.deltafsz")[0])))
-		return trial{line: recoverB, code: 6, loss: func(int) error { return s.keeps("b", packed) }}
+		patch := s.fulls()[1]
+
+		// Without the size of the patch, recover cannot see that it needs the broken chain. It then takes the base from
+		// b, and b gives up the packed commit, as each spare does while no damage is recorded.
+		return trial{line: recoverB, code: 6,
+			always: func(tr tracer) bool { return tr.at.op == "stat" && tr.at.path == patch },
+			loss: func(code int) error {
+				if code == 0 {
+					return s.isAt("b", after)
+				}
+				return s.keeps("b", packed)
+			}}
 	},
 	"watch builds the packed file from its own": func(s *site) trial {
 		before, after := s.beginBase(watch), s.nextPatch()
