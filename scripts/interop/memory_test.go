@@ -33,7 +33,7 @@ func TestEveryCommandTakesLittleMemory(t *testing.T) {
 	}
 	require.NoError(t, g.Close())
 	for _, codec := range testkit.Size([]string{"gzip"}, []string{"gzip", "zstd", "none"}) {
-		t.Run(codec, func(t *testing.T) { takeLittleMemory(t, data, codec) })
+		t.Run(codec, func(t *testing.T) { takeLittleMemory(t, data, codec, 0) })
 	}
 	run(t, "check-fs", "-f", data, "--objects")
 	if testing.Short() {
@@ -63,12 +63,13 @@ func TestManyBlobsTakeLittleMemory(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, g.Close())
-	takeLittleMemory(t, data, "gzip")
+	takeLittleMemory(t, data, "gzip", 1_000_000)
 	run(t, "check-fs", "-f", data, "--objects")
 }
 
-// takeLittleMemory goes with a Data.fs all the way to a standby.
-func takeLittleMemory(t *testing.T, data, codec string) {
+// takeLittleMemory goes with a Data.fs all the way to a standby. recover with blobs and repair get the memory that
+// docs/performance.md allows for so many objects: for the index, and for the paths of the damaged objects.
+func takeLittleMemory(t *testing.T, data, codec string, objects int) {
 	t.Helper()
 	dir, err := os.MkdirTemp(filepath.Dir(data), codec)
 	require.NoError(t, err)
@@ -93,11 +94,11 @@ func takeLittleMemory(t *testing.T, data, codec string) {
 	site := []string{"recover", "-r", repository, "-o", filepath.Join(dir, "site.fs"), "--blobs",
 		filepath.Join(dir, "blobs")}
 	run(t, append(site, "--dry-run")...)
-	run(t, append(site, "--skip-missing-blobs")...)
+	runWithin(t, buffers+20*objects, append(site, "--skip-missing-blobs")...)
 	run(t, "diff", data, standby)
 	run(t, "verify", "-f", standby, "-r", shipped)
 	restoretest.Overwrite(t, standby, 1<<20, make([]byte, 30<<20))
-	run(t, "repair", "-f", standby, "-r", shipped)
+	runWithin(t, buffers+40*objects, "repair", "-f", standby, "-r", shipped)
 	run(t, "inspect", standby)
 	run(t, "promote", "--data", standby)
 	if codec != "zstd" {
@@ -115,8 +116,17 @@ print("\npeak", resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)
 sys.exit(code)
 `
 
+// buffers is the limit of a command's memory in bytes, without what it needs for each object.
+const buffers = 100 << 20
+
 // run ends the test when a command takes 100 MiB or fails.
 func run(t *testing.T, arguments ...string) {
+	t.Helper()
+	runWithin(t, buffers, arguments...)
+}
+
+// runWithin is run with another limit, in bytes.
+func runWithin(t *testing.T, limit int, arguments ...string) {
 	t.Helper()
 	cmd := exec.Command(python(t, ".venv"), append([]string{"-c", measure, binary}, arguments...)...)
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=16")
@@ -126,5 +136,5 @@ func run(t *testing.T, arguments ...string) {
 	_, err = fmt.Sscanf(string(out[bytes.LastIndex(out, []byte("peak")):]), "peak %d", &peak)
 	require.NoError(t, err)
 	t.Logf("%s: %d MiB", arguments[0], peak>>10)
-	require.Less(t, peak, 100<<10, arguments[0])
+	require.Less(t, peak, limit>>10, arguments[0])
 }
