@@ -158,8 +158,8 @@ var patchTrials = map[string]func(s *site) trial{
 		require.NoError(s.t, os.Remove(s.path(s.stored("*.deltafsz")[0])))
 		patch := s.fulls()[1]
 
-		// Without the size of the patch, recover cannot see that it needs the broken chain. It then takes the base from
-		// b, and b gives up the packed commit, as each spare does while no damage is recorded.
+		// Without the size of the patch, recover cannot see that it needs the broken chain. It then takes the base
+		// from b, and b gives up the packed commit, as each spare does while no damage is recorded.
 		return trial{line: recoverB, code: 6,
 			always: func(tr tracer) bool { return tr.at.op == "stat" && tr.at.path == patch },
 			loss: func(code int) error {
