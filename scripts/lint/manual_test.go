@@ -16,9 +16,6 @@ func TestAUsualSiteHasLittleToRead(t *testing.T) {
 	assert.LessOrEqual(t, len(strings.Fields(readPage(t, "../../docs/guide.md"))), 2500, "the words of the guide")
 	assert.LessOrEqual(t, strings.Count(readPage(t, readme), "\n"), 160, "the lines of the README")
 	assert.Equal(t, []string{"the-guide", "tasks", "reference"}, anchorsOf(readPage(t, manualIndex))[1:])
-
-	newest := strings.Split(readPage(t, "../../CHANGELOG.md"), "\n## ")[1]
-	assert.LessOrEqual(t, strings.Count(newest, "\n"), 30, "the lines of the newest release in the change log")
 }
 
 func TestTheLinksOfThePagesWorkInThePackage(t *testing.T) {

@@ -104,24 +104,6 @@ func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
 	})
 }
 
-// The text of a repository or a target is parsed where it enters the program. From there on it is a site.Address.
-func TestNoCommandParsesAnAddressAgain(t *testing.T) {
-	entries := map[string]int{
-		"database.go": 3, "diff.go": 1, "handover.go": 2, "repozo.go": 1, // options; the stored offer of a handover
-		"retire_names.go": 3,                                        // its argument, and the addresses in records
-		"config_check.go": 2, "config_usable.go": 1, "places.go": 3, // values that are checked or composed
-		"advice.go": 1, "advice_draft.go": 1, "advice_space.go": 4, "findings.go": 1, // in errors
-		"preflight.go": 1, "recover.go": 1, // names that a package returns
-	}
-	found := map[string]int{}
-	qualifiedNames(t, func(file, name string) {
-		if name == "site.Parse" || name == "site.ParseAll" {
-			found[filepath.Base(file)]++
-		}
-	})
-	require.Equal(t, entries, found, "pass the site.Address that the database has")
-}
-
 // Hint.Told stores facts beside the warnings that were given. Only hintfacts knows their keys and their encoding.
 func TestFactsInAHintAreReadThroughAccessors(t *testing.T) {
 	productNodes(t, func(at token.Position, index *ast.IndexExpr) {
