@@ -13,18 +13,18 @@ import (
 // The warnings among the healings of a copy end here. If a record cannot be removed, the next round tries again.
 
 // endLosses ends the warnings of the lost chains that are back, or that the policy of the copy would have removed.
-func (r *run) endLosses(ctx context.Context, s *survey) {
+func (st *settler) endLosses(ctx context.Context, s *survey) {
 	if s.Catalog == nil || s.isOtherDisk {
 		return
 	}
 	var lost []auditstate.Reach
-	for _, h := range r.of.Healings(ctx, r.now) {
+	for _, h := range st.of.Healings(ctx, st.now) {
 		if was, ok := lostChain(h); ok {
 			lost = append(lost, was)
 		}
 	}
-	expired := r.expired(ctx, s, lost)
-	_ = r.of.EndHealings(ctx, func(h auditstate.Healing) bool {
+	expired := st.expired(ctx, s, lost)
+	_ = st.of.EndHealings(ctx, func(h auditstate.Healing) bool {
 		was, ok := lostChain(h)
 		isBack := was.Last != history.Ref{} && s.hasEntry(ctx, was.Last.Name)
 		return ok && (isBack || slices.Contains(expired, was))
@@ -42,7 +42,7 @@ func lostChain(h auditstate.Healing) (was auditstate.Reach, ok bool) {
 // or no check might ever show the loss.
 func (r *run) endEmptied(ctx context.Context) {
 	h, ok := r.of.Emptied(ctx)
-	isComplete := r.Failure == nil && r.space.shortage == nil && h.MissingMount == ""
+	isComplete := r.Failure == nil && !r.settler.hasPutOff() && h.MissingMount == ""
 	if !ok || !isComplete || r.record.Round.Began.Sub(h.At).Abs() < oneIncident {
 		return
 	}

@@ -47,7 +47,7 @@ func (s *survey) putBack(ctx context.Context, h *heal.Run, e history.Record) err
 
 // closeEpochs closes the earlier epochs that end with an increment, so that a former master cannot continue them. It
 // waits until the log is sound, and so also completes the work of a round that was killed.
-func (r *run) closeEpochs(ctx context.Context, s *survey) error {
+func (r *restorer) closeEpochs(ctx context.Context, s *survey) error {
 	if s.Catalog == nil || len(s.vanished)+len(s.Past.Problems) > 0 {
 		return nil
 	}

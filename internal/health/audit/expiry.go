@@ -38,24 +38,25 @@ var (
 // Outlive prepares a copy for the removal of files from another one, which is the last chance to heal it from there.
 // It reads those that c needs too, and returns a holds.Objection for each reason why some must not go yet, joined.
 func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objections error) {
-	r := s.newRun(ctx, c, auditstate.Present)
-	if r.hasAllSizes(ctx, e) {
+	sc := s.newScope(c, auditstate.Present)
+	x := &expiryCheck{scope: sc, settler: newSettler(sc, &donorPool{scope: sc}), record: sc.of.Read(ctx, sc.depth)}
+	if x.hasAllSizes(ctx, e) {
 		return nil
 	}
-	if point := r.of.MissingMount(ctx); point != "" && e.IsRetained { // what the path shows is on another disk
-		why := fault.New(nil, "%s is not mounted", r.Place).
+	if point := x.of.MissingMount(ctx); point != "" && e.IsRetained { // what the path shows is on another disk
+		why := fault.New(nil, "%s is not mounted", x.Place).
 			Remedy("mount %s, then on the master: %s", fault.Quote(point), fault.Run("ship"))
-		return r.lagsAt(r.of.UnmountedAt(ctx), why)
+		return x.lagsAt(x.of.UnmountedAt(ctx), why)
 	}
-	defer r.reportHealing(ctx)
-	last, err := r.readExpiring(ctx, e)
+	defer x.settler.restorer.reportHealing(ctx)
+	last, err := x.readExpiring(ctx, e)
 	var lost error
 	if err == nil {
-		r.recordDamage(ctx)
-		lost, err = r.objectToLoss(ctx, last, e)
+		x.recordDamage(ctx)
+		lost, err = x.objectToLoss(ctx, last, e)
 	}
 	if err != nil {
-		return r.objectUnexamined(ctx, e, err)
+		return x.objectUnexamined(ctx, e, err)
 	}
 
 	var head history.Name
@@ -65,53 +66,60 @@ func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objections error) 
 	if !e.IsRetained || last.Catalog != nil && head.Compare(e.Last) >= 0 {
 		return lost
 	}
-	lags := fault.New(nil, "%s has not received them yet", r.Place).Remedy("on the master: %s", fault.Run("ship"))
-	return errors.Join(lost, r.lagsAt(head, lags))
+	lags := fault.New(nil, "%s has not received them yet", x.Place).Remedy("on the master: %s", fault.Run("ship"))
+	return errors.Join(lost, x.lagsAt(head, lags))
+}
+
+// expiryCheck examines and heals a copy before a prune of another one, and makes its objections.
+type expiryCheck struct {
+	*scope
+	settler *settler
+	record  auditstate.Record // of the daily rounds; it is not stored
 }
 
 // objectUnexamined returns the objections of a copy whose examination has failed.
-func (r *run) objectUnexamined(ctx context.Context, e Expiry, failure error) error {
-	why := fault.New(nil, "%s cannot be examined: %s", r.Place, fault.Line(failure)).
+func (x *expiryCheck) objectUnexamined(ctx context.Context, e Expiry, failure error) error {
+	why := fault.New(nil, "%s cannot be examined: %s", x.Place, fault.Line(failure)).
 		Remedy("correct that, then on the master: %s", fault.Run("ship"))
 	var all []error
-	if len(r.doubts) > 0 {
-		all = append(all, r.needs(nil, why))
+	if len(x.settler.examiner.doubts) > 0 {
+		all = append(all, x.needs(nil, why))
 	}
 	if e.IsRetained {
 		var head history.Name // a copy that answers, and is empty or unreadable, is not known to have anything
 		if errors.Is(failure, fault.Unreachable) {
-			head = hints.OfTarget(ctx, r.Repository, r.Place.String()).Log.Head.Name
+			head = hints.OfTarget(ctx, x.Repository, x.Place.String()).Log.Head.Name
 		}
-		all = append(all, r.lagsAt(head, why))
+		all = append(all, x.lagsAt(head, why))
 	}
 	if all == nil {
-		r.Log.Info("a copy was not examined before a prune", "repository", r.Place, "err", failure)
+		x.Log.Info("a copy was not examined before a prune", "repository", x.Place, "err", failure)
 	}
 	return errors.Join(all...)
 }
 
 // lagsAt returns the objection of a copy that is known to have the entries up to head.
-func (r *run) lagsAt(head history.Name, why error) error {
+func (x *expiryCheck) lagsAt(head history.Name, why error) error {
 	return &holds.Objection{Err: why,
-		Cause: holds.Cause{Kind: holds.Lag, Reason: holds.AnotherCopy, Subject: r.Place.String(), Has: head}}
+		Cause: holds.Cause{Kind: holds.Lag, Reason: holds.AnotherCopy, Subject: x.Place.String(), Has: head}}
 }
 
 // needs returns the objection of a copy that has lost some files, or with nil any of those that exist now.
-func (r *run) needs(files []string, why error) error {
+func (x *expiryCheck) needs(files []string, why error) error {
 	return &holds.Objection{Err: why, Cause: holds.Cause{Kind: holds.Copy, Reason: holds.AnotherCopy,
-		Subject: r.Place.String(), Found: r.now, Files: files}}
+		Subject: x.Place.String(), Found: x.now, Files: files}}
 }
 
 // readExpiring judges and heals the files that go, and returns the last survey.
-func (r *run) readExpiring(ctx context.Context, e Expiry) (*survey, error) {
-	if err := r.mustBeMounted(ctx); err != nil {
+func (x *expiryCheck) readExpiring(ctx context.Context, e Expiry) (*survey, error) {
+	if err := x.mustBeMounted(ctx); err != nil {
 		return nil, err
 	}
-	s, err := r.settle(ctx)
+	s, err := x.settler.settle(ctx)
 	if err != nil {
 		return nil, err
 	}
-	reading := ctx
+	ex, reading := x.settler.examiner, ctx
 	if !e.IsRetained {
 		limited, cancel := clock.Within(ctx, expiryTime)
 		defer cancel()
@@ -120,8 +128,8 @@ func (r *run) readExpiring(ctx context.Context, e Expiry) (*survey, error) {
 	affordable := func(yield func(stop) bool) {
 		left := expiryDownload
 		for f := range s.stops(ctx, "") {
-			cost := max(r.download(s, f.File), requestBytes)
-			if f.err == nil && (!e.Goes(f.Name) || cost > left && !e.IsRetained && r.Dir == "") {
+			cost := max(ex.download(s, f.File), requestBytes)
+			if f.err == nil && (!e.Goes(f.Name) || cost > left && !e.IsRetained && x.Dir == "") {
 				continue
 			}
 			if left -= cost; !yield(f) {
@@ -129,10 +137,10 @@ func (r *run) readExpiring(ctx context.Context, e Expiry) (*survey, error) {
 			}
 		}
 	}
-	known := len(r.doubts)
-	unread := r.checkEach(reading, affordable, func(stop) {})
-	if len(r.doubts) > known {
-		s, err = r.settle(ctx)
+	known := len(ex.doubts)
+	unread := ex.checkEach(reading, affordable, func(stop) {})
+	if len(ex.doubts) > known {
+		s, err = x.settler.settle(ctx)
 	}
 	if reading.Err() != nil {
 		unread = ctx.Err()
@@ -142,13 +150,14 @@ func (r *run) readExpiring(ctx context.Context, e Expiry) (*survey, error) {
 
 // objectToLoss returns the objection for the files that the copy is missing, that go, and that are good there; or nil.
 // So two damaged copies wait for each other only while a repair can help.
-func (r *run) objectToLoss(ctx context.Context, s *survey, e Expiry) (objection, _ error) {
-	if r.damage() == nil {
+func (x *expiryCheck) objectToLoss(ctx context.Context, s *survey, e Expiry) (objection, _ error) {
+	if x.settler.damage() == nil {
 		return nil, nil
 	}
+	r := x.settler.restorer
 	isOfLog := func(p repository.Problem) bool { return p.File == history.Dir || isEntry(p.File) }
 	if r.obstacle != nil && slices.ContainsFunc(s.problems, isOfLog) { // its log does not show what it needs
-		return r.needs(nil, r.damage()), nil
+		return x.needs(nil, x.settler.damage()), nil
 	}
 
 	var files []string
@@ -159,10 +168,10 @@ func (r *run) objectToLoss(ctx context.Context, s *survey, e Expiry) (objection,
 		if f.err != nil {
 			return nil, f.err
 		}
-		if r.verdicts[f.Name] == nil || !e.Goes(f.Name) {
+		if x.settler.examiner.verdicts[f.Name] == nil || !e.Goes(f.Name) {
 			continue
 		}
-		if err := r.checkDonor(ctx, e.From, f.File); !heal.IsLost(err) || errors.Is(err, layers.ErrFrozen) {
+		if err := x.checkDonor(ctx, e.From, f.File); !heal.IsLost(err) || errors.Is(err, layers.ErrFrozen) {
 			r.hinder(err)
 			files = append(files, f.Name)
 		}
@@ -170,17 +179,31 @@ func (r *run) objectToLoss(ctx context.Context, s *survey, e Expiry) (objection,
 	if files == nil {
 		return nil, nil
 	}
-	return r.needs(files, r.damage()), nil
+	return x.needs(files, x.settler.damage()), nil
+}
+
+// checkDonor returns nil if another copy has a lost file. For one that is put off the size must do, or each prune
+// would download it.
+func (x *expiryCheck) checkDonor(ctx context.Context, src backend.Source, f heal.File) error {
+	if !x.settler.assess().isPutOff(f.Name) {
+		return f.Check(ctx, src)
+	}
+	_, err := f.CostFrom(ctx, src)
+	return err
 }
 
 // recordDamage updates the findings with the files that were read.
-func (r *run) recordDamage(ctx context.Context) {
-	r.findings = finding.Open(ctx, "", r.Place)
-	r.depth = auditstate.Intact
-	if _, isKnown := r.findings.Get(finding.DamagedRepository); !isKnown && r.damage() != nil {
-		r.Log.Warn("a copy is damaged", "repository", r.Place, "err", r.damage(), "next", fault.NextStep(r.damage()))
+func (x *expiryCheck) recordDamage(ctx context.Context) {
+	hashed := *x.scope // the files were compared with their hashes
+	hashed.depth = auditstate.Intact
+	rp := reporter{scope: &hashed, findings: finding.Open(ctx, "", x.Place), record: &x.record}
+	rp.found = x.settler.assess()
+	rp.damage = rp.found.damage()
+
+	if _, isKnown := rp.findings.Get(finding.DamagedRepository); !isKnown && rp.damage != nil {
+		x.Log.Warn("a copy is damaged", "repository", x.Place, "err", rp.damage, "next", fault.NextStep(rp.damage))
 	}
-	if err := r.recordFindings(ctx); err != nil {
-		r.Log.Warn("cannot record a finding, so check does not report it", "err", err)
+	if err := rp.recordFindings(ctx); err != nil {
+		x.Log.Warn("cannot record a finding, so check does not report it", "err", err)
 	}
 }

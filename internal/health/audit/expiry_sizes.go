@@ -21,8 +21,8 @@ var errTooMany = errors.New("too many files expire")
 
 // hasAllSizes reports whether a bucket has each file that goes, with its size. That costs a request for each of those
 // files, and nothing for the rest of the history. It is enough for a bucket whose own policy would remove them too.
-func (r *run) hasAllSizes(ctx context.Context, e Expiry) bool {
-	if e.IsRetained || r.Err != nil || !backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) {
+func (x *expiryCheck) hasAllSizes(ctx context.Context, e Expiry) bool {
+	if e.IsRetained || x.Err != nil || !backend.AbilitiesOf(x.Place).Has(backend.StoresObjects) {
 		return false
 	}
 	files, err := e.files(ctx)
@@ -30,7 +30,7 @@ func (r *run) hasAllSizes(ctx context.Context, e Expiry) bool {
 		return false
 	}
 	has := func(ctx context.Context, f heal.File) bool {
-		facts, err := r.Place.Facts(ctx, f.Name)
+		facts, err := x.Place.Facts(ctx, f.Name)
 		return err == nil && facts.Size == f.As(facts.Size).Size
 	}
 	for _, ok := range streams.Ahead(ctx, slices.Values(files), filesAtOnce, has) {

@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -142,7 +143,7 @@ func (s *survey) adoptNotes(ctx context.Context, src backend.Source) {
 }
 
 // hinderFollower notes why a standby restores nothing.
-func (r *run) hinderFollower() {
+func (r *restorer) hinderFollower() {
 	r.obstacle = fault.New(nil, "a standby does not repair the copy that it follows").
 		Remedy("%s", fault.FromCopy(r.Place.String()))
 }
@@ -161,16 +162,16 @@ func (r *run) goOnWithoutFindings(cause error) {
 // errSpent ends a survey whose budget is used up.
 var errSpent = errors.New("the limit of the download is reached")
 
-// pauseSurvey returns the run.mustPause of a followed copy. A standby has no repository from which to take the
+// pauseSurvey returns the examiner.mustPause of a followed copy. A standby has no repository from which to take the
 // entries and blob lists of old chains, so its first runs may get no further than to store them in the memos. A chain
 // that is newer than the round never ends a run: otherwise new chains could keep every run from reading a file.
-func (r *run) pauseSurvey(b Budget) func(learned repository.Stamp) bool {
+func (ex *examiner) pauseSurvey(b Budget, roundBegan time.Time) func(learned repository.Stamp) bool {
 	listings := int64(0)
 	return func(learned repository.Stamp) bool {
-		overhead := r.overhead.Load()
+		overhead := ex.overhead.Load()
 		if listings == 0 {
 			listings = overhead
 		}
-		return learned.Time().Before(r.record.Round.Began) && overhead-listings >= b.forFiles(overhead+listings)
+		return learned.Time().Before(roundBegan) && overhead-listings >= b.forFiles(overhead+listings)
 	}
 }

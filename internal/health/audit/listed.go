@@ -34,14 +34,14 @@ type listed struct {
 	altered  history.Hash
 }
 
-func (r *run) list(ctx context.Context) (l *listed, err error) {
-	l = &listed{Source: r.metered(), doubts: maps.Clone(r.doubts)}
-	if err := hints.ForgetLogs(ctx, r.Repository, r.of.Ends(ctx).Damaged()); err != nil {
+func (ex *examiner) list(ctx context.Context) (l *listed, err error) {
+	l = &listed{Source: ex.metered(), doubts: maps.Clone(ex.doubts)}
+	if err := hints.ForgetLogs(ctx, ex.Repository, ex.of.Ends(ctx).Damaged()); err != nil {
 		return nil, err
 	}
-	l.recorded = hints.Own(ctx, r.Repository).Log.Head
-	if !r.IsOwn {
-		l.recorded = hints.OfTarget(ctx, r.Repository, r.Place.String()).Log.Head
+	l.recorded = hints.Own(ctx, ex.Repository).Log.Head
+	if !ex.IsOwn {
+		l.recorded = hints.OfTarget(ctx, ex.Repository, ex.Place.String()).Log.Head
 	}
 	if err := l.listDirs(ctx); err != nil {
 		return nil, err
@@ -56,15 +56,15 @@ func (r *run) list(ctx context.Context) (l *listed, err error) {
 			return nil, damage
 		}
 		isUnexpected := damage == nil && name == l.recorded.Name && there.Ref() != l.recorded
-		switch here, err := repository.ReadLog(r.Repository).Read(ctx, name); {
-		case r.IsOwn, err == nil && heal.AreTwins(here, there):
+		switch here, err := repository.ReadLog(ex.Repository).Read(ctx, name); {
+		case ex.IsOwn, err == nil && heal.AreTwins(here, there):
 			if isUnexpected {
 				l.altered = there.SHA256
 			}
 		case err != nil || damage == nil && here.Ref() != there.Ref():
-			l.hasOtherEnd = damage != nil || !r.closesForOwn(ctx, there)
-		case damage == nil && !r.isSuspected:
-			l.own = r.Repository
+			l.hasOtherEnd = damage != nil || !ex.closesForOwn(ctx, there)
+		case damage == nil && !ex.isSuspected:
+			l.own = ex.Repository
 		}
 		break
 	}
@@ -83,11 +83,11 @@ func (l *listed) listDirs(ctx context.Context) (err error) {
 
 // closesForOwn reports whether an entry closes its epoch for a promotion that the master's repository has. Each log
 // has a closing entry of its own.
-func (r *run) closesForOwn(ctx context.Context, e history.Record) bool {
+func (ex *examiner) closesForOwn(ctx context.Context, e history.Record) bool {
 	if !e.Kind.Closes() {
 		return false
 	}
-	next, err := repository.ReadLog(r.Repository).Read(ctx, history.Name{Epoch: e.Epoch + 1})
+	next, err := repository.ReadLog(ex.Repository).Read(ctx, history.Name{Epoch: e.Epoch + 1})
 	return err == nil && next.Promotion != nil && next.Promotion.ID == e.Promotion.ID
 }
 

@@ -26,26 +26,33 @@ const (
 	oldestBlobs = 2 // in each turn
 )
 
+// lockSampler checks some locks of a bucket, and extends all if one is too short.
+type lockSampler struct {
+	*scope
+	settler *settler  // shows which files are still needed, and counts an extension as a healing
+	since   time.Time // when the last round without a fault began
+}
+
 // locks returns those of the copy, unless the shipments have yet to extend them, which check reports.
-func (r *run) locks(ctx context.Context) layers.Locks {
-	locks := layers.LocksOf(r.Place)
-	if locks == nil || !r.MayWrite || r.sinceExtension(ctx) > locks.LockLength()/2 {
+func (ls *lockSampler) locks(ctx context.Context) layers.Locks {
+	locks := layers.LocksOf(ls.Place)
+	if locks == nil || !ls.MayWrite || ls.sinceExtension(ctx) > locks.LockLength()/2 {
 		return nil
 	}
 	return locks
 }
 
-func (r *run) sinceExtension(ctx context.Context) time.Duration {
-	return r.now.Sub(hints.LocksOf(ctx, r.Repository, r.Place).Done.Since)
+func (ls *lockSampler) sinceExtension(ctx context.Context) time.Duration {
+	return ls.now.Sub(hints.LocksOf(ctx, ls.Repository, ls.Place).Done.Since)
 }
 
 // isRecent reports whether a file of a locked bucket was written since the last round.
-func (r *run) isRecent(entries []fs.DirEntry, name string) bool {
-	if r.record.Since.IsZero() || layers.LocksOf(r.Place) == nil {
+func (ls *lockSampler) isRecent(entries []fs.DirEntry, name string) bool {
+	if ls.since.IsZero() || layers.LocksOf(ls.Place) == nil {
 		return false
 	}
 	fi := infoIn(entries, path.Base(name))
-	return fi != nil && fi.ModTime().After(r.record.Since.Add(-time.Minute))
+	return fi != nil && fi.ModTime().After(ls.since.Add(-time.Minute))
 }
 
 // locked yields the files that must be locked: those of the newest chain and its bases.
@@ -68,14 +75,14 @@ func (s *survey) locked(ctx context.Context, unread *error) iter.Seq[string] {
 }
 
 // sampleLocks checks the locks of the first turn.
-func (r *run) sampleLocks(ctx context.Context, s *survey) (unread error) {
-	if r.locks(ctx) == nil {
+func (ls *lockSampler) sampleLocks(ctx context.Context, s *survey) (unread error) {
+	if ls.locks(ctx) == nil {
 		return nil
 	}
 	var some, oldest []string
-	random, n, taken := rand.New(rand.NewPCG(uint64(r.now.Unix()), 0)), 0, map[string]int{}
+	random, n, taken := rand.New(rand.NewPCG(uint64(ls.now.Unix()), 0)), 0, map[string]int{}
 	for name := range s.locked(ctx, &unread) {
-		if dir := dirOf(name); taken[dir] < oldestFiles && r.isRecent(s.dirs[dir], name) {
+		if dir := dirOf(name); taken[dir] < oldestFiles && ls.isRecent(s.dirs[dir], name) {
 			oldest, taken[dir] = append(oldest, name), taken[dir]+1
 		} else if n++; n <= randomLocks {
 			some = append(some, name)
@@ -83,16 +90,16 @@ func (r *run) sampleLocks(ctx context.Context, s *survey) (unread error) {
 			some[i] = name
 		}
 	}
-	return cmp.Or(unread, r.checkLocks(ctx, append(some, oldest...)))
+	return cmp.Or(unread, ls.checkLocks(ctx, append(some, oldest...)))
 }
 
 // checkLocks reads some locks. If one that is needed is missing or too short, so may others be: it extends all.
-func (r *run) checkLocks(ctx context.Context, names []string) error {
-	locks := r.locks(ctx)
+func (ls *lockSampler) checkLocks(ctx context.Context, names []string) error {
+	locks := ls.locks(ctx)
 	if locks == nil {
 		return nil
 	}
-	least := locks.LockLength() - max(r.sinceExtension(ctx), 0)
+	least := locks.LockLength() - max(ls.sinceExtension(ctx), 0)
 	errShort, short := errors.New("the lock is too short"), map[string]bool{}
 	read := func(ctx context.Context, name string) error {
 		left, err := locks.LockLeft(ctx, name)
@@ -111,14 +118,14 @@ func (r *run) checkLocks(ctx context.Context, names []string) error {
 	if len(short) == 0 {
 		return nil
 	}
-	if err := r.extendLocks(ctx, locks, short); err != nil {
-		return fault.New(nil, "%s has files without a lock, and they cannot be locked", r.Place).Because(err)
+	if err := ls.extendLocks(ctx, locks, short); err != nil {
+		return fault.New(nil, "%s has files without a lock, and they cannot be locked", ls.Place).Because(err)
 	}
 	return nil
 }
 
-func (r *run) extendLocks(ctx context.Context, locks layers.Locks, short map[string]bool) (unread error) {
-	s, err := r.settle(ctx)
+func (ls *lockSampler) extendLocks(ctx context.Context, locks layers.Locks, short map[string]bool) (unread error) {
+	s, err := ls.settler.settle(ctx)
 	if err != nil {
 		return err
 	}
@@ -136,7 +143,7 @@ func (r *run) extendLocks(ctx context.Context, locks layers.Locks, short map[str
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		} else if short[name] {
-			r.restored(name)
+			ls.settler.restorer.restored(name)
 		}
 	}
 	return unread

@@ -21,9 +21,9 @@ type memos struct {
 }
 
 // memos returns those of a survey. A local copy is read again for a verification, and if damage is suspected.
-func (r *run) memos() memos {
-	isOff := r.Dir != "" && (r.depth == auditstate.Intact || r.isSuspected)
-	return memos{Of: r.of, isOff: isOff, hasRecent: !r.IsOwn, used: map[string]bool{}}
+func (ex *examiner) memos() memos {
+	isOff := ex.Dir != "" && (ex.depth == auditstate.Intact || ex.isSuspected)
+	return memos{Of: ex.of, isOff: isOff, hasRecent: !ex.IsOwn, used: map[string]bool{}}
 }
 
 const memoExt = "chain-"

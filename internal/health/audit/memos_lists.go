@@ -23,8 +23,8 @@ type oldLists struct {
 	needed map[auditstate.List]blobs // each with its blobs as the copy has them
 }
 
-func (r *run) oldLists(ctx context.Context, m memos) *oldLists {
-	o := &oldLists{store: m.Repository, file: m.name(history.Ref{}), lock: r.lockHealing, isOff: m.isOff,
+func (ex *examiner) oldLists(ctx context.Context, m memos) *oldLists {
+	o := &oldLists{store: m.Repository, file: m.name(history.Ref{}), lock: ex.lockHealing, isOff: m.isOff,
 		needed: map[auditstate.List]blobs{}}
 	o.open = func() auditstate.Union { return auditstate.OpenUnion(ctx, o.store, o.file) }
 	if !o.isOff {

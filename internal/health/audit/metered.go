@@ -23,7 +23,7 @@ type metered struct {
 }
 
 // metered returns the copy for the reads that show which files it needs.
-func (r *run) metered() backend.Source { return metered{r.Place, &r.overhead} }
+func (ex *examiner) metered() backend.Source { return metered{ex.Place, &ex.overhead} }
 
 // Abilities returns those of the copy: see backend.AbilitiesOf.
 func (m metered) Abilities() backend.Abilities { return backend.AbilitiesOf(m.Source) }

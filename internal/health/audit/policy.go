@@ -22,14 +22,14 @@ type recoveryPoints struct {
 }
 
 // recoveryPoints returns those of a repository's files under the policy of the copy. ok is false if that is unknown.
-func (r *run) recoveryPoints(ctx context.Context, repo *repository.Repository) (p recoveryPoints, ok bool) {
-	if r.Policy == nil {
+func (sc *scope) recoveryPoints(ctx context.Context, repo *repository.Repository) (p recoveryPoints, ok bool) {
+	if sc.Policy == nil {
 		return p, false
 	}
-	if p.retains = r.Policy(); p.retains == nil {
+	if p.retains = sc.Policy(); p.retains == nil {
 		return p, false
 	}
-	names, err := repository.ReadNames(ctx, r.Repository) // it has those of all copies
+	names, err := repository.ReadNames(ctx, sc.Repository) // it has those of all copies
 	if err != nil {
 		return p, false
 	}
@@ -73,11 +73,11 @@ func (p recoveryPoints) hasExpired(chain repository.Stamp, hasUnknownEnd bool) b
 }
 
 // expired returns those of the missing chains that the policy of the copy would have removed by now.
-func (r *run) expired(ctx context.Context, s *survey, missing []auditstate.Reach) (expired []auditstate.Reach) {
+func (sc *scope) expired(ctx context.Context, s *survey, missing []auditstate.Reach) (expired []auditstate.Reach) {
 	if len(missing) == 0 {
 		return nil
 	}
-	p, ok := r.recoveryPoints(ctx, s.Repo)
+	p, ok := sc.recoveryPoints(ctx, s.Repo)
 	if !ok {
 		return nil
 	}

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io/fs"
 	"log/slog"
-	"path"
 	"slices"
 	"strconv"
 	"time"
@@ -18,8 +16,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/dirlimit"
-	"zodbrepl/internal/streams"
 )
 
 const (
@@ -50,11 +46,15 @@ type Occasion struct {
 // Turn takes the share of the daily round that is due by the clock. If none is, it reads only this host's files. The
 // first turn compares the log and the data files, and notes the needed blobs; the others list directories of blobs.
 func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
-	r := s.newRun(ctx, c, auditstate.Present)
+	sc := s.newScope(c, auditstate.Present)
+	record := sc.of.Read(ctx, sc.depth)
 	if c.IsOwn && o.Suspicion == "" && !o.IsAsked {
-		o.Suspicion = r.foundByOthers(ctx)
+		o.Suspicion = sc.foundByOthers(ctx, record.Reported)
 	}
-	r.isSuspected, r.isRetry = o.Suspicion != "", o.Retries
+	sc.isSuspected = o.Suspicion != ""
+
+	r := newRun(sc, record)
+	r.isRetry = o.Retries
 	isEarly := o.IsAsked || r.isSuspected && o.Suspicion != r.record.Suspicion ||
 		r.record.IsPostponed && r.of.MissingMount(ctx) == ""
 	if !isEarly && !r.isDue(o) {
@@ -160,7 +160,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 		}
 	}
 	from, to := r.dirsDone(), max(r.dirsDone(), r.dirsDue())
-	if inv.Count <= fewBlobs || r.unlocked != nil || r.vanished != nil { // the next turn must begin anew
+	if inv.Count <= fewBlobs || r.unlocked != nil || r.settler.vanished != nil { // the next turn must begin anew
 		to = blobDirs
 	}
 	if err := r.findBlobs(ctx, inv.Dirs[from:to]); err != nil {
@@ -172,8 +172,8 @@ func (r *run) turn(ctx context.Context) (err error) {
 	} else if !r.IsComplete {
 		return nil
 	}
-	if rec.Due = inv.Began.Add(r.period(inv.Began)); r.damage() != nil &&
-		(r.isDonorAway.Load() || errors.Is(r.obstacle, fault.Unreachable)) {
+	if rec.Due = inv.Began.Add(r.period(inv.Began)); r.settler.damage() != nil &&
+		(r.pool.isAway.Load() || errors.Is(r.settler.restorer.obstacle, fault.Unreachable)) {
 		rec.Due = r.now.Add(Retry)
 	}
 	if isNew {
@@ -186,7 +186,7 @@ func (r *run) turn(ctx context.Context) (err error) {
 // shows that the backups run often. The first one is always on time.
 func (r *run) period(began time.Time) time.Duration {
 	isOnTime := !r.record.Since.IsZero() && began.Sub(r.record.Due) <= Retry
-	if isOnTime && r.damage() == nil && backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) {
+	if isOnTime && r.settler.damage() == nil && backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) {
 		return bucketPeriod
 	}
 	return Period
@@ -195,8 +195,8 @@ func (r *run) period(began time.Time) time.Duration {
 // begin examines all but the blobs.
 func (r *run) begin(ctx context.Context) (*inventory, error) {
 	r.of.Renew(ctx)
-	r.planRefill(ctx)
-	s, err := r.settleSuspects(ctx)
+	r.settler.restorer.planRefill(ctx)
+	s, err := r.settler.settleSuspects(ctx, r.findings.All())
 	if err != nil {
 		return nil, err
 	}
@@ -208,7 +208,7 @@ func (r *run) begin(ctx context.Context) (*inventory, error) {
 		dir := &inv.Dirs[b.OID%blobDirs]
 		*dir, inv.Count = append(*dir, sizedBlob{uint64(b.OID), uint64(b.TID), uint64(b.Size)}), inv.Count+1
 	}
-	r.unlocked = r.sampleLocks(ctx, s)
+	r.unlocked = r.lockSampler().sampleLocks(ctx, s)
 	if s.Catalog != nil && backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) {
 		r.record.FirstPoints = s.firstPoints()
 	}
@@ -229,38 +229,13 @@ func (s *survey) firstPoints() map[repository.Stamp]time.Time {
 
 // findBlobs lists the directories of some blobs.
 func (r *run) findBlobs(ctx context.Context, dirs [][]sizedBlob) error {
-	type listing struct {
-		doubts []string
-		recent []sizedBlob
-		err    error
+	known, locks := len(r.settler.examiner.doubts), r.lockSampler()
+	recent, err := r.settler.examiner.listBlobs(ctx, dirs, locks.isRecent)
+	if err != nil {
+		return err
 	}
-	list := func(ctx context.Context, needed []sizedBlob) (l listing) {
-		if len(needed) == 0 {
-			return l
-		}
-		var entries []fs.DirEntry
-		entries, l.err = dirlimit.ListIfAny(ctx, r.Place, path.Dir(needed[0].name()))
-		for _, b := range needed {
-			if name := b.name(); sizeIn(entries, path.Base(name)) != int64(b.Size) {
-				l.doubts = append(l.doubts, name)
-			} else if r.isRecent(entries, name) {
-				l.recent = append(l.recent, b)
-			}
-		}
-		return l
-	}
-	known, recent := len(r.doubts), []sizedBlob(nil)
-	for _, l := range streams.Ahead(ctx, slices.Values(dirs), dirsAtOnce, list) {
-		if l.err != nil {
-			return l.err
-		}
-		for _, name := range l.doubts {
-			r.doubts[name] = true
-		}
-		recent = append(recent, l.recent...)
-	}
-	if len(r.doubts) > known {
-		if _, err := r.settle(ctx); err != nil {
+	if len(r.settler.examiner.doubts) > known {
+		if _, err := r.settler.settle(ctx); err != nil {
 			return err
 		}
 	}
@@ -270,7 +245,11 @@ func (r *run) findBlobs(ctx context.Context, dirs [][]sizedBlob) error {
 		oldest = append(oldest, b.name())
 	}
 	if r.unlocked == nil {
-		r.unlocked = r.checkLocks(ctx, oldest)
+		r.unlocked = locks.checkLocks(ctx, oldest)
 	}
 	return nil
+}
+
+func (r *run) lockSampler() *lockSampler {
+	return &lockSampler{scope: r.scope, settler: r.settler, since: r.record.Since}
 }

@@ -24,7 +24,7 @@ const prunedDir = "pruned"
 // After a failure the next round tries again. A crash leaves, at the point:
 //
 //	"refill unmarked"   entries without their data, which the next round restores
-func (r *run) planRefill(ctx context.Context) {
+func (r *restorer) planRefill(ctx context.Context) {
 	if !r.IsOwn || !r.MayWrite {
 		return
 	}
@@ -39,7 +39,7 @@ func (r *run) planRefill(ctx context.Context) {
 	}
 }
 
-func (r *run) noteEarlierChains(ctx context.Context) error {
+func (r *restorer) noteEarlierChains(ctx context.Context) error {
 	own := repository.ReadLog(r.Repository).Sight(ctx, history.Line{}, history.Hint{})
 	listing, err := repository.ReadLog(r.Repository).Listing(ctx)
 	if err != nil || own.Chain == (history.Name{}) || listing.Removed(own.Chain) { // a backup comes first
@@ -106,7 +106,7 @@ func missedChains(ctx context.Context, there *catalog.Catalog, own history.Sight
 
 // unmark removes the marks in pruned/ from some chains. A repository that continues the history of a target has them
 // for the chain whose entries it has got without the data.
-func (r *run) unmark(ctx context.Context, chains []auditstate.Reach) error {
+func (r *restorer) unmark(ctx context.Context, chains []auditstate.Reach) error {
 	lock, err := repository.AwaitLock(ctx, r.Repository)
 	if err != nil {
 		return err

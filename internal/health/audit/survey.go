@@ -54,13 +54,13 @@ type part struct {
 func (p part) blobs() blobs { return blob.Merge(p.full, blob.Each(p.Blobs)) }
 
 // survey reads the catalog of the copy, and calls each for every file that it needs, except the blobs.
-func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *survey, err error) {
-	s = &survey{memos: r.memos(), newest: part{full: blob.Each(nil)}, disputed: r.disputed}
-	s.oldLists = r.oldLists(ctx, s.memos)
-	if s.listed, err = r.list(ctx); err != nil {
+func (ex *examiner) survey(ctx context.Context, each func(*survey, heal.File)) (s *survey, err error) {
+	s = &survey{memos: ex.memos(), newest: part{full: blob.Each(nil)}, disputed: ex.disputed}
+	s.oldLists = ex.oldLists(ctx, s.memos)
+	if s.listed, err = ex.list(ctx); err != nil {
 		return nil, err
 	}
-	if s.noted, err = auditstate.ReadChanges(ctx, r.Place); err != nil && !heal.IsLost(err) { // it is written again
+	if s.noted, err = auditstate.ReadChanges(ctx, ex.Place); err != nil && !heal.IsLost(err) { // it is written again
 		return nil, err
 	}
 	for _, c := range s.noted { // the master's repository must not stand in for these
@@ -73,9 +73,9 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 	case err != nil:
 		return nil, err
 	case len(c.Past.Listing.Entries) == 0 && s.recorded == history.Ref{}:
-		return nil, fault.New(ErrUnused, "%s has no backup yet", r.Place)
+		return nil, fault.New(ErrUnused, "%s has no backup yet", ex.Place)
 	case len(c.Past.Listing.Entries) == 0: // it may be an empty mount point
-		return nil, fault.New(errNoLog, "%s has no log; is it mounted?", r.Place)
+		return nil, fault.New(errNoLog, "%s has no log; is it mounted?", ex.Place)
 	default:
 		s.Catalog = c
 	}
@@ -93,7 +93,7 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 		if err != nil {
 			return nil, err
 		}
-		if p.isLearned && r.mustPause != nil && r.mustPause(p.chain) {
+		if p.isLearned && ex.mustPause != nil && ex.mustPause(p.chain) {
 			return nil, errSpent
 		}
 		for _, f := range p.Files {
@@ -106,15 +106,15 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 			s.newest.Files = slices.Concat(p.Files, s.newest.Files)
 		}
 	}
-	r.mustPause = nil // a later survey is for doubts, which must be resolved
-	if r.isFollowed {
-		s.adoptNotes(ctx, r.Place)
-	} else if err := r.compareWithRecords(ctx, s); err != nil {
+	ex.mustPause = nil // a later survey is for doubts, which must be resolved
+	if ex.isFollowed {
+		s.adoptNotes(ctx, ex.Place)
+	} else if err := ex.compareWithRecords(ctx, s); err != nil {
 		return nil, err
 	}
 	s.memos.sweep(ctx)
 	s.oldLists.sweep(ctx)
-	_, names, err := repository.CheckNames(ctx, r.Place)
+	_, names, err := repository.CheckNames(ctx, ex.Place)
 	if heal.IsLost(err) {
 		names, err = []repository.Problem{{File: "names", Err: err}}, nil
 	}
@@ -123,7 +123,7 @@ func (r *run) survey(ctx context.Context, each func(*survey, heal.File)) (s *sur
 }
 
 // compareWithRecords finds the changed and lost entries that only the records of the master show.
-func (r *run) compareWithRecords(ctx context.Context, s *survey) error {
+func (ex *examiner) compareWithRecords(ctx context.Context, s *survey) error {
 	s.checkEnds(ctx)
 	unlike := auditstate.Change{Ref: s.recorded, Found: s.altered}
 	if s.altered != (history.Hash{}) && !slices.Contains(s.changes, unlike) {
@@ -131,10 +131,10 @@ func (r *run) compareWithRecords(ctx context.Context, s *survey) error {
 		s.problems = append(s.problems, repository.Problem{File: s.recorded.Path(),
 			Err: fault.New(fault.Corrupt, "the entry is not the one that this host has published")})
 	}
-	if r.IsOwn {
+	if ex.IsOwn {
 		s.findLostEnd()
 	}
-	return r.findVanished(ctx, s)
+	return ex.findVanished(ctx, s)
 }
 
 // findLostEnd compares the end of the repository's log with what this host has published, or another has missed there.

@@ -25,46 +25,55 @@ import (
 // Read compares its copy again, and reports if that fails.
 func (s Site) CompareEntries(ctx context.Context, targets ...Copy) (isOwnDamaged bool) {
 	for _, c := range targets {
-		is, _ := s.newRun(ctx, c, auditstate.Intact).compareEntries(ctx)
+		sc := s.newScope(c, auditstate.Intact)
+		el := election{scope: sc, pool: &donorPool{scope: sc}, log: newExaminer(sc).metered()}
+		is, _ := el.compareEntries(ctx)
 		isOwnDamaged = isOwnDamaged || is
 	}
 	return isOwnDamaged
 }
 
+// election decides which form of an entry is the good one, where copies differ.
+type election struct {
+	*scope
+	pool *donorPool
+	log  backend.Source // the copy, for the reads that count in a Budget
+}
+
 // compareEntries leaves a lost file, and a target that cannot be read, to the examination of that copy.
-func (r *run) compareEntries(ctx context.Context) (isOwnDamaged bool, failure error) {
-	if r.IsOwn || r.Err != nil {
-		return false, r.Err
+func (el *election) compareEntries(ctx context.Context) (isOwnDamaged bool, failure error) {
+	if el.IsOwn || el.Err != nil {
+		return false, el.Err
 	}
 	note := func(err error) {
 		if err != nil && failure == nil && !heal.IsLost(err) {
-			failure = fault.New(nil, "the entries of %s cannot be compared with other copies", r.Place).Because(err)
+			failure = fault.New(nil, "the entries of %s cannot be compared with other copies", el.Place).Because(err)
 		}
 	}
-	own, err := repository.ReadLog(r.Repository).Listing(ctx)
+	own, err := repository.ReadLog(el.Repository).Listing(ctx)
 	note(err)
-	listing, err := repository.ReadLog(r.metered()).Listing(ctx)
+	listing, err := repository.ReadLog(el.log).Listing(ctx)
 	note(err)
 	for _, name := range listing.Entries {
 		if has(listing, name.Next()) && (has(own, name.Next()) || !has(own, name)) || listing.Removed(name) {
 			continue
 		}
-		there, err := repository.ReadLog(r.metered()).Read(ctx, name)
+		there, err := repository.ReadLog(el.log).Read(ctx, name)
 		if note(err); err != nil || there.Kind.Closes() { // each log makes that itself
 			continue
 		}
-		for _, src := range r.sources(true) {
+		for _, src := range el.pool.sources(true) {
 			other, err := repository.ReadLog(src).Read(ctx, name)
-			if r.failed(src, err); r.isRepository(src) {
+			if el.pool.failed(src, err); el.isRepository(src) {
 				note(err)
 			}
 			if err != nil {
 				continue
 			}
 			if heal.AreTwins(other, there) && !(other.IsMigrated() && there.IsMigrated()) { // and those
-				damaged, err := r.elect(ctx, &form{Record: other}, &form{Record: there})
+				damaged, err := el.elect(ctx, &form{Record: other}, &form{Record: there})
 				note(err)
-				isOwnDamaged = isOwnDamaged || slices.ContainsFunc(damaged, r.isRepository)
+				isOwnDamaged = isOwnDamaged || slices.ContainsFunc(damaged, el.isRepository)
 			}
 			break
 		}
@@ -76,8 +85,6 @@ func has(l history.Listing, name history.Name) bool {
 	_, ok := slices.BinarySearchFunc(l.Entries, name, history.Name.Compare)
 	return ok
 }
-
-func (r *run) isRepository(src backend.Source) bool { return src.String() == r.Repository.String() }
 
 // form is one of two twins, with what speaks for it.
 type form struct {
@@ -93,16 +100,16 @@ type form struct {
 // way are a divergence, which shipments report.
 //
 // A crash leaves the records of some copies as they were, and the next comparison elects again.
-func (r *run) elect(ctx context.Context, good, bad *form) (damaged []backend.Source, _ error) {
-	copies := append(r.sources(false), r.Place)
+func (el *election) elect(ctx context.Context, good, bad *form) (damaged []backend.Source, _ error) {
+	copies := append(el.pool.sources(false), el.Place)
 	for _, src := range copies {
 		e, err := repository.ReadLog(src).Read(ctx, good.Name)
 		next, noNext := repository.ReadLog(src).Read(ctx, good.Next())
 		if failure := cmp.Or(unlessLost(err), unlessLost(noNext)); failure != nil &&
-			(r.isRepository(src) || src.String() == r.Place.String()) {
+			(el.isRepository(src) || src.String() == el.Place.String()) {
 			return nil, failure
 		}
-		r.failed(src, err)
+		el.pool.failed(src, err)
 		for _, f := range []*form{good, bad} {
 			if err == nil && e.Ref() == f.Ref() {
 				f.holders = append(f.holders, src)
@@ -113,10 +120,10 @@ func (r *run) elect(ctx context.Context, good, bad *form) (damaged []backend.Sou
 	if err := fit(ctx, good, bad); err != nil {
 		return nil, err
 	}
-	order := slices.Compare(r.evidenceFor(ctx, good, bad), r.evidenceFor(ctx, bad, good))
+	order := slices.Compare(el.evidenceFor(ctx, good, bad), el.evidenceFor(ctx, bad, good))
 	isGuess := order == 0
 	if isGuess {
-		order = slices.Compare(r.likelihoodOf(ctx, good, bad), r.likelihoodOf(ctx, bad, good))
+		order = slices.Compare(el.likelihoodOf(ctx, good, bad), el.likelihoodOf(ctx, bad, good))
 	}
 	if order < 0 {
 		good, bad = bad, good
@@ -128,7 +135,7 @@ func (r *run) elect(ctx context.Context, good, bad *form) (damaged []backend.Sou
 		return nil, ctx.Err()
 	}
 	for _, src := range slices.Concat(good.holders, bad.holders) {
-		of := auditstate.Of{Repository: r.Repository, Copy: src.String()}
+		of := auditstate.Of{Repository: el.Repository, Copy: src.String()}
 		if err := of.SaveEnds(ctx, of.Ends(ctx).Preferring(good.Record, bad.Record, isGuess)); err != nil {
 			return nil, err
 		}
@@ -166,14 +173,14 @@ func fit(ctx context.Context, a, b *form) error {
 func count(is bool) int { return map[bool]int{true: 1}[is] }
 
 // evidenceFor returns what shows that a form is the good one, the strongest first.
-func (r *run) evidenceFor(ctx context.Context, f, rival *form) []int {
+func (el *election) evidenceFor(ctx context.Context, f, rival *form) []int {
 	hasItsFormat := f.IsMigrated() == (f.Version == legacy.Release)
-	return []int{count(f.fits), len(f.holders), count(r.isEarlier(ctx, f, rival)), count(f.hasTheWriter(ctx, rival)),
+	return []int{count(f.fits), len(f.holders), count(el.isEarlier(ctx, f, rival)), count(f.hasTheWriter(ctx, rival)),
 		count(hasItsFormat)}
 }
 
 // likelihoodOf only directs a guess: a digit may change into the usual one, and a standby applies what it finds.
-func (r *run) likelihoodOf(ctx context.Context, f, rival *form) []int {
+func (el *election) likelihoodOf(ctx context.Context, f, rival *form) []int {
 	var beside []byte
 	for _, e := range f.neighbours(ctx) {
 		beside = append(beside, e.Bytes...)
@@ -181,21 +188,21 @@ func (r *run) likelihoodOf(ctx context.Context, f, rival *form) []int {
 	isUsual := !slices.ContainsFunc(auditstate.Differences(f.Record, rival.Record), func(member string) bool {
 		return !bytes.Contains(beside, []byte(member))
 	})
-	standbys, _, _ := repository.ReadStandbyStatuses(ctx, r.Place)
+	standbys, _, _ := repository.ReadStandbyStatuses(ctx, el.Place)
 	isApplied := slices.ContainsFunc(standbys, func(s repository.StandbyStatus) bool { return s.Entry == f.Ref() })
 	return []int{count(isUsual), count(isApplied)}
 }
 
 // isEarlier reports whether a form was shipped as it is, or was seen where the rival is now.
-func (r *run) isEarlier(ctx context.Context, f, rival *form) bool {
+func (el *election) isEarlier(ctx context.Context, f, rival *form) bool {
 	wasShipped := func(src backend.Source) bool {
-		return hints.OfTarget(ctx, r.Repository, src.String()).Log.Head == f.Ref()
+		return hints.OfTarget(ctx, el.Repository, src.String()).Log.Head == f.Ref()
 	}
 	cannotChange := func(src backend.Source) bool { return backend.AbilitiesOf(src).Has(backend.IsEncrypted) }
 	wasSeen := func(src backend.Source) bool {
-		ends, _ := auditstate.Of{Repository: r.Repository, Copy: src.String()}.Ends(ctx).WithNoted(ctx, src)
+		ends, _ := auditstate.Of{Repository: el.Repository, Copy: src.String()}.Ends(ctx).WithNoted(ctx, src)
 		return ends.Certain()[f.Name.Path()].Entry == f.SHA256 ||
-			r.isRepository(src) && hints.Own(ctx, r.Repository).HasSeen(f.Ref())
+			el.isRepository(src) && hints.Own(ctx, el.Repository).HasSeen(f.Ref())
 	}
 	return slices.ContainsFunc(slices.Concat(f.holders, rival.holders), wasShipped) ||
 		slices.ContainsFunc(f.holders, cannotChange) || slices.ContainsFunc(rival.holders, wasSeen)
