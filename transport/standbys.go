@@ -8,12 +8,17 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/repo/patchstate"
+	"zodbrepl/internal/repo/roster"
+	"zodbrepl/internal/repo/standbyfile"
+	"zodbrepl/internal/sys/clock"
 )
 
 const (
@@ -69,7 +74,9 @@ func (c standbyCheck) readStatuses(ctx context.Context, hint *hints.Hint) (repor
 	}
 	if isDue { // otherwise an idle shipment writes nothing
 		hint.Seen = time.Now().UTC().Truncate(time.Second)
+		roster.Remember(hint, statuses)
 	}
+	statuses = c.withoutEnded(ctx, hint, statuses, isDue)
 	for _, p := range problems {
 		isNew := hintfacts.Warnings(hint).IsNew(p.File, fault.IdentityOf(p))
 		c.route.logger.Log(ctx, warnIf(isNew), "a standby status cannot be read", "target", c.route.where, "err", p)
@@ -102,6 +109,52 @@ func (c standbyCheck) readStatuses(ctx context.Context, hint *hints.Hint) (repor
 		c.warnOf(ctx, hint, a, lag)
 	}
 	return report, nil
+}
+
+// withoutEnded returns the statuses of the target that still count. If mayWrite is true, it removes the others from
+// the target and the repository, because a prune on another host cannot know what has ended them.
+func (c standbyCheck) withoutEnded(ctx context.Context, hint *hints.Hint, inTarget []repository.StandbyStatus,
+	mayWrite bool) []repository.StandbyStatus {
+	inRepo, _, _ := repository.ReadStandbyStatuses(ctx, c.route.repo) // status reports that
+	all := slices.Concat(inTarget, inRepo)
+	if len(all) == 0 {
+		return inTarget
+	}
+
+	facts := roster.Facts{Promotions: roster.Promotions(ctx, c.own, c.from.Line().At, all),
+		Reports: append(roster.Recall(ctx, c.route.repo), roster.ReportsOf(inTarget...)...)}
+	if mayWrite {
+		c.removeEnded(ctx, c.route.target, inTarget, facts)
+		c.removeEnded(ctx, c.route.repo, inRepo, facts)
+	}
+	for _, a := range inTarget {
+		if facts.HasEnded(a) {
+			hintfacts.Warnings(hint).IsNewReason("standby/"+a.Node, "")
+		}
+	}
+	return facts.Current(inTarget)
+}
+
+// removeEnded removes the statuses of a copy that have ended, each after its report of damage. The next check repeats
+// what a crash or a failure has left. A standby that has just returned to the copy writes its status again when it
+// applies the next transaction.
+func (c standbyCheck) removeEnded(ctx context.Context, from backend.Place, statuses []repository.StandbyStatus,
+	facts roster.Facts) {
+	now, _ := clock.Now() // the command has failed without it
+	for _, a := range statuses {
+		if !facts.HasEnded(a) {
+			continue
+		}
+
+		err := damagereport.DropStandby(ctx, from, a.Node)
+		if err == nil {
+			err = standbyfile.Retire(ctx, from, a.Node, now)
+		}
+		if err != nil {
+			c.route.logger.Info("cannot remove an outdated standby status", "repository", from, "standby", a.Host,
+				"err", err)
+		}
+	}
 }
 
 // statuses reads the statuses of the target's standbys, in a quiet bucket without a listing.

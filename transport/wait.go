@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/roster"
 	"zodbrepl/internal/sys/clock"
 )
 
@@ -51,6 +52,7 @@ func Wait(ctx context.Context, o WaitOptions) ([]repository.StandbyStatus, error
 				return nil, err
 			}
 			lineage = sight.Lineage
+			w.head = sight.Line().At
 		}
 		now, err := w.have(short, lineage)
 		if err == nil {
@@ -87,6 +89,9 @@ type waiting struct {
 	again time.Time        // when to look for it again
 	later error            // of a status of a later format, whose standby does not count
 
+	head       history.Ref   // of the first place
+	promotions history.Zeros // that have led there, once a status has needed them
+
 	behind     string // the host of a standby that has not reached the transaction
 	hasSeenAny bool   // a status, or a place that may have one and cannot be read
 }
@@ -94,17 +99,15 @@ type waiting struct {
 // have returns the standbys that have the transaction. A place that cannot be read is an error if it is the only one:
 // the standbys of the others may be enough.
 func (w *waiting) have(ctx context.Context, lineage string) ([]repository.StandbyStatus, error) {
+	statuses, err := w.statuses(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	have := []repository.StandbyStatus{}
-	var errs []error
 	behind := ""
-	for _, place := range w.Places {
-		all, problems, err := repository.ReadStandbyStatuses(ctx, place)
-		w.hasSeenAny = w.hasSeenAny || len(all)+len(problems) > 0 || err != nil && ctx.Err() == nil
-		w.later = cmp.Or(repository.FirstLater(problems), w.later)
-		if err != nil {
-			errs = append(errs, err)
-		}
-		for _, s := range all {
+	for i, place := range w.Places {
+		for _, s := range statuses[i] {
 			again := func(o repository.StandbyStatus) bool { return o.Host == s.Host && o.Data == s.Data }
 			if slices.ContainsFunc(have, again) { // it was built anew
 				continue
@@ -123,11 +126,37 @@ func (w *waiting) have(ctx context.Context, lineage string) ([]repository.Standb
 			}
 		}
 	}
+	w.behind = behind
+	return have, nil
+}
+
+// statuses returns the statuses that still count, for each place.
+func (w *waiting) statuses(ctx context.Context) ([][]repository.StandbyStatus, error) {
+	var byPlace [][]repository.StandbyStatus
+	var errs []error
+	for _, place := range w.Places {
+		all, problems, err := repository.ReadStandbyStatuses(ctx, place)
+		w.hasSeenAny = w.hasSeenAny || len(problems) > 0 || err != nil && ctx.Err() == nil
+		w.later = cmp.Or(repository.FirstLater(problems), w.later)
+		if err != nil {
+			errs = append(errs, err)
+		}
+		byPlace = append(byPlace, all)
+	}
 	if len(errs) == len(w.Places) {
 		return nil, errors.Join(errs...)
 	}
-	w.behind = behind
-	return have, nil
+
+	all := slices.Concat(byPlace...)
+	if w.promotions == nil {
+		w.promotions = roster.Promotions(ctx, repository.ReadLog(w.Places[0]), w.head, all)
+	}
+	facts := roster.Facts{Promotions: w.promotions, Reports: roster.ReportsOf(all...)}
+	for i := range byPlace {
+		byPlace[i] = facts.Current(byPlace[i])
+		w.hasSeenAny = w.hasSeenAny || len(byPlace[i]) > 0
+	}
+	return byPlace, nil
 }
 
 // holds reports whether a standby with a greater tid has the transaction: another master may have gone on.

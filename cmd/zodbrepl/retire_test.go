@@ -183,6 +183,7 @@ func TestRetireEndsTheHoldsAndAlarmsOfAStandby(t *testing.T) {
 			require.NoError(t, finding.Open(t.Context(), "b/Data.fs", nil).Add(t.Context(), damage))
 			s.run(0, "watch B --from READ --once --node-name b")
 			require.NoError(t, os.Rename("b", "off"))
+			require.NoError(t, os.CopyFS("earlier", os.DirFS("repo/standby")))
 			s.run(0, "ship")
 			s.nights(3, 1, "backup --full")
 			require.GreaterOrEqual(t, len(s.holds()), 4, "of lag and of damage, in both copies")
@@ -192,6 +193,8 @@ func TestRetireEndsTheHoldsAndAlarmsOfAStandby(t *testing.T) {
 				s.bucket.Intercept(s3test.DenyDelete)
 			}
 
+			// A shipment has removed this status, which one without the right to delete would have left.
+			require.NoError(t, os.CopyFS("repo/standby", os.DirFS("earlier")))
 			for _, point := range []string{"reports removed", "holds ended", "status removed"} {
 				s.killRetire("B", point)
 			}

@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -19,6 +20,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/roster"
 )
 
 // holding gathers the facts from which package holds decides.
@@ -64,6 +66,17 @@ func (c candidate) spans(file string) bool {
 	}
 	stamp := repository.StampOf(path.Base(file))
 	return c.Stamp <= stamp && stamp <= c.incs[len(c.incs)-1].Stamp
+}
+
+// withoutEnded returns the statuses of the pruned copy that still count.
+func (p *prune) withoutEnded(ctx context.Context, statuses []repository.StandbyStatus) []repository.StandbyStatus {
+	if len(statuses) == 0 {
+		return nil
+	}
+
+	facts := roster.Facts{Promotions: roster.Promotions(ctx, p.repo.Log(), p.past.Head, statuses),
+		Reports: roster.Recall(ctx, cmp.Or(p.Origin, p.Local))}
+	return facts.Current(statuses)
 }
 
 // compute returns the holds.

@@ -58,6 +58,7 @@ func (p *prune) plan(ctx context.Context) error {
 func (p *prune) judge(ctx context.Context) error {
 	standbys, err := p.standbys(ctx)
 	if err == nil {
+		standbys = p.withoutEnded(ctx, standbys)
 		p.damage, err = findDamage(ctx, p.repo.Source(), p.tidy(), p.past, standbys, p.Options)
 	}
 	if err == nil {

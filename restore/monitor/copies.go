@@ -3,7 +3,6 @@ package monitor
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io/fs"
 	"slices"
 	"time"
@@ -223,6 +222,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		}
 		s.addCopy(ctx, c, p, i == 0, host)
 	}
+	s.dropEndedStandbys(ctx, places, repo)
 	s.readEvidence(ctx, places)
 	s.readMasterSince(ctx)
 	return nil
@@ -283,52 +283,6 @@ func concernsMaster(condition string, isOwn bool) bool {
 		return true
 	}
 	return isOwn
-}
-
-// readStandbys adds the standbys that follow a place.
-func (s *Status) readStandbys(ctx context.Context, place backend.Source, host string) {
-	statuses, problems, err := repository.ReadStandbyStatuses(ctx, place)
-	if err != nil {
-		problems = append(problems, repository.Problem{File: "standby", Err: err})
-	}
-	if s.wantsPatches && s.PatchObstacle == "" {
-		isMaster := func(a repository.StandbyStatus) bool { return a.Host == host && a.Data == s.Data }
-		s.PatchObstacle = patchstate.Obstacle(place, statuses, problems, isMaster)
-	}
-	for _, p := range problems {
-		c := Copy{Where: fault.Path(place, p.File), Standby: true, Unknown: true}
-		c.fail(p.Err)
-		s.Copies = append(s.Copies, c)
-	}
-	for _, a := range statuses {
-		isUnnoticed := a.IsOlder() && a.Epoch > s.Epoch // the next shipment finds its promotion
-		// The log does not have the promotion of that host yet.
-		isSuccessor := !a.IsStandby() && !a.IsOlder() && a.Lineage == s.Lineage && a.Epoch > s.Epoch && s.Others == nil
-		if a.Role != string(node.Standby) && !isUnnoticed && !isSuccessor || a.Host == host && a.Data == s.Data {
-			continue // it was promoted, or is this node as it was
-		}
-		c := Copy{Where: a.Host + ":" + a.Data, Standby: true, LastTID: a.LastTID, updated: a.Updated,
-			follows: place.String(), newest: a.Boundary, Complete: a.Complete, Verified: a.Verified,
-			over: fault.Stepf("\nif this standby no longer exists: %s", fault.Run("retire", a.Node))}
-		if a.Condition != "" && a.Condition != node.ConditionCurrent {
-			c.setProblem(a.Condition+": "+a.Message, fault.Stepf("run zodbrepl status on the standby%s", c.over))
-		} else {
-			c.reports = a.Message
-		}
-		if isSuccessor {
-			c.setProblem(fmt.Sprintf("it was promoted after this host, and is the master in epoch %d", a.Epoch),
-				fault.Stepf("stop ZEO and the backups here; after the first backup of that host, run %s",
-					fault.Run("rejoin")))
-		}
-		// A standby that has followed another place before has left its status there.
-		i := slices.IndexFunc(s.Copies, func(o Copy) bool { return o.Standby && o.Where == c.Where })
-		switch {
-		case i < 0:
-			s.Copies = append(s.Copies, c)
-		case c.updated.After(s.Copies[i].updated):
-			s.Copies[i] = c
-		}
-	}
 }
 
 // findRepozo looks for chains of repozo in a repository without a log.

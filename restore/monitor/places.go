@@ -14,8 +14,12 @@ import (
 // readPlaces reads what repositories tell where no Data.fs is: the newest transaction of the first one, and how much
 // of that the others have, and the standbys that follow them.
 func (s *Status) readPlaces(ctx context.Context, places []Place) error {
+	var first history.Sight
 	for i, p := range places {
 		sight := repository.ReadLog(p.Source).Sight(ctx, history.Line{}, history.Hint{})
+		if i == 0 {
+			first = sight
+		}
 		c := Copy{Where: p.Source.String()}
 		if !sight.Known {
 			c.setUnreadable(sight.Err, fault.Text("check the path of the repository"))
@@ -33,6 +37,7 @@ func (s *Status) readPlaces(ctx context.Context, places []Place) error {
 		}
 		s.addCopy(ctx, c, p, i == 0, "")
 	}
+	s.dropEndedStandbys(ctx, places, first)
 	s.readEvidence(ctx, places)
 	if len(places) == 0 || s.Newest.LastTID == 0 {
 		return nil

@@ -103,6 +103,8 @@ type Status struct {
 	rival   condition // reports the first of the Others
 	away    condition // the repository has been away, and the targets are ahead of it
 
+	statuses []repository.StandbyStatus // of all copies, while those are read
+
 	isDrillOver  bool // Drill has failed at files that are restored or pruned since
 	wantsPatches bool
 	withReach    bool

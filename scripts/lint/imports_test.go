@@ -37,7 +37,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/health/coverage", "incremental/backend incremental/hints incremental/history incremental/repository " +
 		"internal/fault internal/health/auditstate internal/repo/catalog"},
 	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
-		"incremental/repository internal/fault internal/sys/clock internal/sys/nodename"},
+		"incremental/repository internal/fault internal/repo/roster internal/sys/clock internal/sys/nodename"},
 	{"internal/health/extent", "internal/fault"},
 	{"internal/health/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
 		"incremental/finding incremental/hints incremental/history incremental/repository"},
@@ -71,6 +71,8 @@ var allowed = []struct{ from, to string }{
 		"internal/streams internal/sys/crashpoint internal/sys/nodename"},
 	{"internal/repo/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +
 		"internal/repo/hintfacts internal/sys/nodename internal/text/units"},
+	{"internal/repo/roster", "incremental/backend incremental/hints incremental/history incremental/repository " +
+		"internal/repo/hintfacts"},
 	{"internal/repo/standbyfile", "incremental/backend internal/repo/legacy"},
 	{"internal/streams", "internal/fault"},
 	{"internal/streams/lanes", "internal/streams"},

@@ -13,8 +13,10 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/roster"
 	"zodbrepl/internal/sys/clock"
 )
 
@@ -143,14 +145,15 @@ func readReports(ctx context.Context, src backend.Source, tidy backend.Place) (f
 		}
 		for _, e := range entries {
 			id, isReport := strings.CutSuffix(e.Name(), reportExt)
-			if !isReport || dir == standbyDir && hasLeft(ctx, src, id) {
+			if !isReport {
 				continue
 			}
 			name := path.Join(dir, e.Name())
 			switch r, err := readReport(ctx, src, name); {
+			case err == nil && r.Kind == "":
+			case dir == standbyDir && hasLeft(ctx, src, id):
 			case err != nil:
 				unread = errors.Join(unread, err)
-			case r.Kind == "":
 			case r.hasLapsed():
 				r.forget(ctx, tidy, name)
 			default:
@@ -197,10 +200,23 @@ func (r report) dated(ctx context.Context, tidy backend.Place, name string) repo
 	return dated
 }
 
-// hasLeft reports whether a node is known to be a standby no longer. A promoted one has its findings read as a master.
+// hasLeft reports whether a node is known to follow a copy no longer. A promoted one has its findings read as a
+// master, and one that follows another copy reports them there.
 func hasLeft(ctx context.Context, src backend.Source, node string) bool {
 	status, err := repository.ReadStandbyStatus(ctx, src, node)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && !status.IsStandby()
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	if !status.IsStandby() {
+		return true
+	}
+
+	log := repository.ReadLog(src)
+	head := log.Sight(ctx, history.Line{}, history.Hint{}).Line().At
+	local, _ := src.(backend.Dir)
+	facts := roster.Facts{Promotions: roster.Promotions(ctx, log, head, []repository.StandbyStatus{status}),
+		Reports: roster.Recall(ctx, local)}
+	return facts.HasEnded(status)
 }
 
 func (r report) findings() (found []finding.Finding) {

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/backfill"
 	"zodbrepl/internal/repo/hintfacts"
+	"zodbrepl/internal/repo/roster"
 )
 
 // Copy is a repository or a target.
@@ -45,6 +46,7 @@ type Site struct {
 type Survey struct {
 	Site
 	reports []report
+	roster  roster.Facts
 }
 
 // Survey reads all copies at the same time, and sets Err in each that fails.
@@ -55,7 +57,10 @@ func (s Site) Survey(ctx context.Context) Survey {
 		reads.Go(func() { reports[i], c.Err = readReports(ctx, c, s.Now) })
 	}
 	reads.Wait()
-	return Survey{s, slices.Concat(reports...)}
+
+	survey := Survey{Site: s, reports: slices.Concat(reports...)}
+	survey.roster = survey.rosterOf(ctx, survey.reports)
+	return survey
 }
 
 func (s Site) readable() []*Copy {

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/repo/hintfacts"
+	"zodbrepl/internal/repo/roster"
 	"zodbrepl/internal/repo/standbyfile"
 	"zodbrepl/internal/sys/crashpoint"
 )
@@ -82,12 +83,15 @@ func readReports(ctx context.Context, c *Copy, now time.Time) (all []report, _ e
 	return all, ctx.Err()
 }
 
+// follows reports whether a report is the status of a standby that still follows that copy.
+func (s Survey) follows(r report) bool { return r.IsStandby() && !s.roster.HasEnded(r.StandbyStatus) }
+
 // Standbys describes the known standbys.
 func (s Survey) Standbys() (all []string) {
 	for _, r := range s.reports {
 		if r.err != nil {
 			all = append(all, r.Node+" (its status is unreadable)")
-		} else if r.IsStandby() || r.isHold {
+		} else if s.follows(r) || r.isHold {
 			all = append(all, fmt.Sprintf("%s (%s, node %s)", r.Host, r.Data, r.Node))
 		}
 	}
@@ -121,7 +125,7 @@ func (s Survey) Standby(ctx context.Context, name string) (Plan, error) {
 
 	p.Afterwards = fault.Text("if that host still runs, stop and disable zodbrepl watch there, and remove the " +
 		"database from its configuration: a standby that reports again is back in service")
-	isOtherFollower := func(r report) bool { return r.in == last.in && r.IsStandby() && r.name() != last.name() }
+	isOtherFollower := func(r report) bool { return r.in == last.in && s.follows(r) && r.name() != last.name() }
 	if last.in != s.Copies[0] && !slices.ContainsFunc(s.reports, isOtherFollower) {
 		p.Afterwards = Lines(p.Afterwards, fault.Stepf("if the target that it followed goes with it: %s",
 			fault.Run("retire", last.in.Name())))
@@ -144,7 +148,8 @@ func (s Survey) reportsOf(name string, log timeline) (found []report, _ error) {
 
 	var names []string
 	for _, r := range s.reports {
-		isMaster := r.err == nil && !r.isHold && !r.IsStandby() && r.Epoch >= log.head.Epoch
+		isMaster := r.err == nil && !r.isHold && !r.IsStandby() && r.Epoch >= log.head.Epoch ||
+			log.isOfMaster(r)
 		if !nodes[r.Node] || isMaster {
 			continue
 		}
@@ -177,6 +182,23 @@ type timeline struct {
 	zeros   history.Zeros
 }
 
+// isOfMaster reports whether the node that was promoted last has left a status from its time as a standby.
+func (t timeline) isOfMaster(r report) bool {
+	last := roster.Facts{Promotions: t.zeros[max(len(t.zeros)-1, 0):]}
+	return r.IsStandby() && last.WasPromoted(r.StandbyStatus)
+}
+
+// rosterOf returns the facts that can end some reports.
+func (s Survey) rosterOf(ctx context.Context, reports []report) (facts roster.Facts) {
+	for _, r := range reports {
+		facts.Reports = append(facts.Reports, roster.ReportsOf(r.StandbyStatus)...)
+	}
+	if len(reports) > 0 {
+		facts.Promotions = s.newestLog(ctx).zeros
+	}
+	return facts
+}
+
 // newestLog returns the timeline that reaches furthest, or the zero value if no log can be read.
 func (s Survey) newestLog(ctx context.Context) (newest timeline) {
 	for _, c := range s.readable() {
@@ -206,7 +228,7 @@ func (t timeline) doubt(r report) string {
 		return "its Data.fs has diverged: " + r.Message
 	case r.isHold, r.Position == 0:
 		return ""
-	case !r.IsStandby():
+	case !r.IsStandby(), roster.Facts{Promotions: t.zeros}.WasPromoted(r.StandbyStatus):
 		return "it was the master, and has not followed its successor since"
 	case r.Lineage != t.lineage:
 		return "no readable copy has the history of its Data.fs"

@@ -142,10 +142,7 @@ func (s Survey) afterTarget(c *Copy) fault.Step {
 		return Lines(step, fault.Text("a standby that follows this target"+follow))
 	}
 	for _, r := range s.reports {
-		hasMoved := slices.ContainsFunc(s.reports, func(other report) bool {
-			return other.name() == r.name() && other.Updated.After(r.Updated)
-		})
-		if r.in == c && r.IsStandby() && !hasMoved {
+		if r.in == c && s.follows(r) {
 			step = Lines(step, fault.Stepf("the standby %s follows this target, and"+follow, r.name()))
 		}
 	}

@@ -21,6 +21,7 @@ const (
 	keyProvenAt     = "exclusive"                  // a time in RFC 3339
 	keyOtherHistory = "another history"            // a history.Rule
 	keySourceNoted  = "shipped-from"               // the first entry of an epoch, then the path of Data.fs
+	keySeenStandbys = "seen standbys"              // JSON, which package roster defines
 )
 
 const allReaders = "all"
@@ -55,6 +56,12 @@ func PatchObstacle(h hints.Hint) (obstacle string, isKnown bool) {
 func SetPatchObstacle(h *hints.Hint, obstacle string) {
 	h.SetReason(keyPatchReaders, cmp.Or(obstacle, allReaders))
 }
+
+// SeenStandbys returns what the last shipment has recorded of the statuses in the target, or "".
+func SeenStandbys(h hints.Hint) string { return h.Told[keySeenStandbys] }
+
+// SetSeenStandbys records the statuses in the target. They can end the older statuses in other copies.
+func SetSeenStandbys(h *hints.Hint, encoded string) { h.SetReason(keySeenStandbys, encoded) }
 
 // ForwardedDamage returns the damage of the database that was last reported to the target, or "".
 func ForwardedDamage(h hints.Hint) finding.Kind { return finding.Kind(h.Told[keyDamage]) }
