@@ -32,6 +32,7 @@ type nodeOptions struct {
 	maxAuditAge, maxCopyVerifyAge                  string
 	offline                                        bool // only status has its flag
 	withReach                                      bool // see monitor.StatusOptions; no flag sets it
+	mayAskBuckets                                  bool // see coverage.Versions; no flag sets it
 }
 
 func (o *nodeOptions) nodeFlags() []cli.Flag {
@@ -190,5 +191,16 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 		defer place.Close()
 		status.Source, status.Local = place, from.Local()
 	}
-	return monitor.ReadStatus(ctx, status)
+	if s, err = monitor.ReadStatus(ctx, status); err != nil || !o.withReach {
+		return s, err
+	}
+
+	versions := coverage.Versions{MayAsk: o.mayAskBuckets}
+	if len(s.Copies) > 0 && s.Copies[0].Problem == "" { // else the directory may be unresponsive, or not mounted
+		versions.Repository = backend.Dir(o.DB.Repository.Local())
+	}
+	for _, p := range status.Places {
+		s.Notes = append(s.Notes, versions.Notes(ctx, p.Source)...)
+	}
+	return s, nil
 }

@@ -21,6 +21,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/damagereport"
+	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
@@ -147,7 +148,13 @@ func runPrune(ctx context.Context, o *pruneOptions, out *ui.Console) error {
 	if err != nil || !shown {
 		return err
 	}
-	return out.Report(res, func(w io.Writer) { printPrune(w, res) })
+	doc := pruneDocument{Result: res, KeepsVersions: layers.VersionsOf(place) != nil}
+	return out.Report(doc, func(w io.Writer) { printPrune(w, doc) })
+}
+
+type pruneDocument struct {
+	retention.Result
+	KeepsVersions bool `json:"keeps_versions,omitempty"` // the removal itself frees no space in the store
 }
 
 // askTargets returns the damage that the targets know of. For one that does not answer, the record of the last
@@ -210,7 +217,7 @@ func pruneOptionsFor(c *app.Common, where site.Address) (*pruneOptions, error) {
 	return o, err
 }
 
-func printPrune(w io.Writer, r retention.Result) {
+func printPrune(w io.Writer, r pruneDocument) {
 	for _, name := range r.Dropped {
 		if r.DryRun {
 			plain.Fprintf(w, "the name %s would be dropped\n", name)
@@ -238,8 +245,11 @@ func printPrune(w io.Writer, r retention.Result) {
 		plain.Fprintf(w, "%s in quarantine\n", fault.Count(int64(r.Expired), "old file"))
 	}
 	was := "freed"
+	if r.KeepsVersions && r.Freed > 0 {
+		was = "removed; the store keeps the old versions until a lifecycle rule expires them"
+	}
 	if r.DryRun {
-		was = "would be freed; nothing was changed"
+		was = "would be " + was + "; nothing was changed"
 	}
 	plain.Fprintf(w, "%s (%s) %s\n", units.Bytes(r.Freed), fault.Count(r.Blobs, "blob"), was)
 }

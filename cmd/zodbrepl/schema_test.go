@@ -22,7 +22,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/health/retire"
 	"zodbrepl/restore"
@@ -67,7 +66,7 @@ var documents = map[string][]any{
 	"ls":       {browse.Listing{}},
 	"notify":   {notification{}},
 	"promote":  {standby.PromoteResult{}},
-	"prune":    {retention.Result{}},
+	"prune":    {pruneDocument{}},
 	"recover":  {restore.RecoverResult{}},
 	"rejoin":   {rejoinDocument{}},
 	"repair":   {repairDocument{}},
@@ -126,12 +125,13 @@ func (r *reflection) value(t reflect.Type) object {
 // releasedNames gives a type the name that it has in the released schemas.
 var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
 	"main.repairDocument", "repair.Result", "main.rejoinDocument", "rejoin.Result",
+	"main.pruneDocument", "incremental.PruneResult",
 	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
 	"verify.", "incremental.",
 	"browse.", "look.", "patchstate.", "patching.", "setup.Result", "initDocument", "setup.", "",
 	"render.C", "c", "render.D", "d", "render.E", "e", "render.S", "s", "render.", "",
 	"catalog.Moment", "restore.Moment",
-	"retention.Result", "incremental.PruneResult", "retention.", "incremental.")
+	"retention.", "incremental.")
 
 // object adds the definition of a struct, under the name of its package and type.
 func (r *reflection) object(t reflect.Type) object {

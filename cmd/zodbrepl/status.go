@@ -31,9 +31,9 @@ takes no lock, and writes nothing but findings and hints.
 
 On a master it shows how much of Data.fs is in the repository, in each
 target, and on the standbys that follow them. It shows how far back each copy
-reaches, and notes one that could get older chains or is never pruned.
-Without --data it shows the status of a repository, on any host that can
-read it.
+reaches, and notes one that could get older chains, is never pruned, or
+keeps old versions of what prune removes. Without --data it shows the status
+of a repository, on any host that can read it.
 
 With --from it also reports whether another host is the master: give the
 repository that the other host backs up into.
@@ -88,6 +88,7 @@ func statusAll(ctx context.Context, r *app.Request) error {
 	var databases []observed
 	var probes timeout.Probes
 	err := app.Collect(ctx, r, func(o *statusOptions, out *ui.Console) error {
+		o.mayAskBuckets = true // not with --json, which programs poll
 		databases = append(databases, observed{&o.nodeOptions, &probes, out.Logger()})
 		return o.validate()
 	})
@@ -129,6 +130,9 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 		}
 		if rows == nil {
 			return err
+		}
+		for _, d := range databases {
+			d.mayAskBuckets = false
 		}
 		head := ui.Row{Label: time.Now().Format("15:04:05"), Text: fmt.Sprintf("every %s; Ctrl-C exits", o.interval)}
 		if t.Replace(append([]ui.Row{head}, rows...)); clock.Sleep(ctx, o.interval) != nil {

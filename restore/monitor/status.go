@@ -88,7 +88,7 @@ type Status struct {
 	Unread   []string          `json:"record_problems,omitempty"`
 	// Held are the holds that keep expired chains in the Copies, as of the last prune of each.
 	Held []holds.Shown `json:"holds,omitempty"`
-	// Notes are advice that is no problem: a target could get older chains, or a copy is never pruned.
+	// Notes are advice that is no problem: a copy could get older chains, is never pruned, or keeps old versions.
 	Notes []coverage.Note `json:"copy_notes,omitempty"`
 
 	unread  []unreadRecord                  // the same

@@ -35,7 +35,8 @@ var allowed = []struct{ from, to string }{
 		"incremental/repository internal/fault internal/repo/dirlimit internal/sys/clock internal/sys/crashpoint " +
 		"internal/sys/diskspace internal/sys/durable internal/sys/nodename"},
 	{"internal/health/coverage", "incremental/backend incremental/hints incremental/history incremental/repository " +
-		"internal/fault internal/health/auditstate internal/repo/catalog"},
+		"internal/fault internal/health/auditstate internal/repo/catalog internal/repo/hintfacts " +
+		"internal/repo/layers internal/zodb/patch"},
 	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
 		"incremental/repository internal/fault internal/repo/roster internal/sys/clock internal/sys/nodename"},
 	{"internal/health/extent", "internal/fault"},
@@ -62,8 +63,7 @@ var allowed = []struct{ from, to string }{
 		"internal/streams internal/zodb/revisions internal/zodb/salvage"},
 	{"internal/repo/dirlimit", "internal/fault"},
 	{"internal/repo/hintfacts", "incremental/backend incremental/finding incremental/hints incremental/history " +
-		"internal/fault " +
-		"internal/sys/diskspace"},
+		"internal/fault internal/repo/layers internal/sys/diskspace"},
 	{"internal/repo/keyinput", "incremental/backend incremental/history incremental/repository internal/fault " +
 		"internal/streams"},
 	{"internal/repo/layers", "incremental/backend internal/repo/dirlimit internal/sys/diskspace"},

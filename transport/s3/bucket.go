@@ -51,6 +51,7 @@ type Bucket struct {
 
 	sseDoubted  atomic.Bool // see confirmSSE
 	isSeaweedFS atomic.Bool // by its answers; see creationOf
+	hasVersions atomic.Bool // by its answers; see Versions
 
 	refused sync.Map // the ids of uploads that the store will not complete
 

@@ -76,6 +76,9 @@ func (w wire) Do(req *http.Request) (*http.Response, error) {
 	if strings.HasPrefix(resp.Header.Get("Server"), "SeaweedFS") {
 		w.bucket.isSeaweedFS.Store(true)
 	}
+	if showsVersions(req.Method, resp.Header) {
+		w.bucket.hasVersions.Store(true)
+	}
 	if req.Method == http.MethodPost { // a completion sends its status first, and its result when it is done
 		limit = answer
 	}

@@ -13,6 +13,8 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/zodb/patch"
 )
 
 // The settings do not show whether cron or another host prunes a copy. Only the traces of a prune do.
@@ -31,8 +33,8 @@ func (s Site) unpruned(ctx context.Context, c Copy) []Note {
 	switch {
 	case !isMaster, c.HasHolds, c.Since.After(then), c.Count() < 2, c.chains[1].stamp.Time().After(then):
 		return nil
-	case c.Local == "" && (c.OfPrune == nil || s.HasPatches):
-		return nil // a prune there leaves no trace while nothing has expired, or only the bases of patches have
+	case c.Local == "" && c.OfPrune == nil:
+		return nil // a prune there leaves no trace while nothing has expired
 	case c.mayBePruned(ctx, s.Now):
 		return nil
 	}
@@ -44,11 +46,53 @@ func (s Site) unpruned(ctx context.Context, c Copy) []Note {
 	}
 	_, expired := verdicts(c.chains, c.OfPrune, then)
 	expired = slices.DeleteFunc(expired, s.isNamed)
+	if c.Local == "" && len(expired) > 0 {
+		bases := s.neededBases(ctx, c)
+		expired = slices.DeleteFunc(expired, func(stamp repository.Stamp) bool { return bases[stamp] })
+	}
 	if len(expired) == 0 {
 		return nil
 	}
 	message += fmt.Sprintf(": %s expired over a week ago", fault.Count(int64(len(expired)), "chain"))
 	return []Note{newNote(notPruned, c.src, message, step)}
+}
+
+// neededBases returns the expired chains on which a retained patch may rest. A prune would keep them too.
+func (s Site) neededBases(ctx context.Context, c Copy) map[repository.Stamp]bool {
+	records := auditstate.Of{Repository: s.Repository, Copy: c.src.String()}
+	known, _ := records.Reaches(ctx) // the audit reports the error
+	_, expired := verdicts(c.chains, c.OfPrune, s.Now)
+	expired = slices.DeleteFunc(expired, s.isNamed)
+
+	bases := map[repository.Stamp]bool{}
+	for i := 1; i < len(c.chains); i++ {
+		stamp := c.chains[i].stamp
+		if slices.Contains(expired, stamp) || !slices.Contains(expired, c.chains[i-1].stamp) {
+			continue
+		}
+		for _, base := range c.chains[max(i-s.countBases(ctx, known, stamp), 0):i] {
+			bases[base.stamp] = true
+		}
+	}
+	return bases
+}
+
+// countBases returns on how many chains before it a chain may rest. Only the repository is read, not the copy.
+func (s Site) countBases(ctx context.Context, known []auditstate.Reach, stamp repository.Stamp) int {
+	if i := slices.IndexFunc(known, func(r auditstate.Reach) bool { return r.Stamp == stamp }); i >= 0 {
+		full, err := repository.ReadLog(s.Repository).Read(ctx, known[i].Chain)
+		switch {
+		case err != nil, full.Data == nil, repository.StampOf(full.Data.File) != stamp:
+		case full.Data.Patch == nil:
+			return 0
+		default:
+			return full.Data.Patch.Depth
+		}
+	}
+	if s.HasPatches {
+		return patch.MaxDepth
+	}
+	return 0
 }
 
 func (s Site) describeUnpruned(c Copy) (message string, step fault.Step) {

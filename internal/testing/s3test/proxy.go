@@ -46,6 +46,7 @@ type Fault struct {
 	Delay         time.Duration // comes first; a request whose client gives up meanwhile is dropped
 	Status        int           // answers with this status, and does not forward the request unless LoseAnswer is set
 	Code, Message string        // of the S3 error that goes with Status
+	Body          string        // goes with Status instead of an error
 	LoseRequest   bool          // closes the connection without forwarding
 	LoseAnswer    bool          // forwards, and then closes the connection, or answers with Status
 	CutAfter      int64         // if positive, closes the connection after so many bytes of the answer's body
@@ -220,6 +221,10 @@ func answerError(w http.ResponseWriter, fault Fault) {
 	w.Header().Set("Content-Type", "application/xml")
 	maps.Copy(w.Header(), fault.AnswerHeader)
 	w.WriteHeader(fault.Status)
+	if fault.Body != "" {
+		fmt.Fprint(w, fault.Body)
+		return
+	}
 	fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", html.EscapeString(fault.Code),
 		html.EscapeString(cmp.Or(fault.Message, http.StatusText(fault.Status))))
 }
