@@ -12,12 +12,13 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/nodename"
 )
 
 var noon = time.Date(2026, 3, 1, 13, 0, 0, 500, time.FixedZone("CET", 3600))
 
-// facts has each fact as release 1.0.0 stores it.
+// facts has each fact as the releases store it.
 var facts = []struct {
 	stored string
 	set    func(*hints.Hint)
@@ -76,6 +77,17 @@ var facts = []struct {
 	set:    func(h *hints.Hint) { SetFailedSearch(h, "2 1772323200 [/mnt/vault] []") },
 	holds:  func(h hints.Hint) bool { return FailedSearch(h) == "2 1772323200 [/mnt/vault] []" },
 	clear:  ClearFailedSearch,
+}, {
+	stored: `"forwarded version":"cbf29ce484222325"`,
+	set:    func(h *hints.Hint) { SetForwardedVersion(h, "cbf29ce484222325") },
+	holds:  func(h hints.Hint) bool { return ForwardedVersion(h) == "cbf29ce484222325" },
+}, {
+	stored: `"mount":"{\"directory\":\"/mnt/a\",\"mount_point\":\"/\",\"id\":\"[1 2]\"}","was unmounted":"yes"`,
+	set: func(h *hints.Hint) {
+		SetMount(h, diskspace.Mount{Dir: "/mnt/a", Point: "/mnt", ID: "[3 4]"})
+		SetMount(h, diskspace.Mount{Dir: "/mnt/a", Point: "/", ID: "[1 2]"})
+	},
+	holds: func(h hints.Hint) bool { return WasUnmounted(h) && Mount(h).ID == "[1 2]" },
 }}
 
 func hasObstacle(want string) func(hints.Hint) bool {

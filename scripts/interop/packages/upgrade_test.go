@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	lastRelease = "801be6c6"
-	lastVersion = "zodbrepl 1.0.0,"
+	lastRelease = "c4ba9896"
+	lastVersion = "zodbrepl 1.1.0,"
 )
 
 // upgrade installs the packages that the last release has built, and then those in made.

@@ -52,6 +52,25 @@ var checks = map[string]check{
 	"emptied-target":     {resume: onlyInPlace(resumeEmptiedTarget)},
 	"emptied-repository": {resume: onlyInPlace(resumeEmptiedRepository)},
 
+	"holds":         {resume: onlyInPlace(resumeHolds)},
+	"damaged-files": {resume: onlyInPlace(resumeDamagedFiles)},
+	"failed-drill":  {resume: onlyInPlace(resumeFailedDrill)},
+	"retired":       {resume: onlyInPlace(resumeRetired)},
+	"recovered":     {resume: resumeRecovered},
+	"older-chains":  {readOlderChains, resumeOlderChains},
+
+	"audit-put-off":       {resume: onlyInPlace(resumePutOff)},
+	"audit-replaced-file": {resume: onlyInPlace(resumeReplacedFile)},
+	"audit-moved-chain":   {resume: onlyInPlace(resumeMovedChain)},
+	"audit-new-target":    {resume: onlyInPlace(resumeNewTarget)},
+	"audit-outage":        {resume: onlyInPlace(resumeOutage)},
+	"audit-refill":        {resume: onlyInPlace(resumeRefill)},
+
+	"rotated-target":       {resume: onlyInPlace(resumeRotatedTarget)},
+	"rotated-repository":   {resume: onlyInPlace(resumeRotatedRepository)},
+	"unmounted-target":     {resume: onlyInPlace(resumeUnmountedTarget)},
+	"unmounted-repository": {resume: onlyInPlace(resumeUnmountedRepository)},
+
 	"first-gzip":           {readFirstChains, resumeFirstChains},
 	"first-zstd":           {readFirstChains, resumeFirstChains},
 	"first-none":           {readFirstChains, resumeFirstWithoutBackup},

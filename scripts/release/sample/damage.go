@@ -1,5 +1,7 @@
 package main
 
+import "github.com/stretchr/testify/require"
+
 // The scenarios of this file leave damage reports. Each has an old chain that prune would remove without them.
 
 // The records that make prune retain expired chains, relative to a repository.
@@ -7,7 +9,7 @@ const (
 	standbyReport    = "/standby/*.damage"
 	targetReport     = "/findings/target-*.damage"
 	sourceReport     = "/findings/source.damage"
-	emptiedReport    = "/findings/audit-*.damage"
+	emptiedReport    = "/findings/audit-*.damage" // only release 1.0 writes it
 	dataReport       = "/findings/data.damage"
 	forwardedFinding = "/findings/damaged-objects.1.*"
 )
@@ -66,7 +68,7 @@ func makeEmptiedTarget(s *site) {
 	s.remove("share/*")
 	s.commit("bms1", "newest", small)
 	s.backup("bms1", "--ship share")
-	s.only("bms1/repo" + emptiedReport)
+	require.True(s.t, s.contains("bms1/repo/hints/*.healed", "was_empty"))
 }
 
 // makeEmptiedRepository leaves a repository that was emptied, and has two new chains that continue the target.
@@ -77,6 +79,5 @@ func makeEmptiedRepository(s *site) {
 		s.commit("bms1", "newest", small)
 		s.backup("bms1", "--full --ship share")
 	}
-	s.only("bms1/repo" + emptiedReport)
-	s.only("share" + sourceReport)
+	require.True(s.t, s.contains("bms1/repo/hints/*.healed", "was_empty"))
 }

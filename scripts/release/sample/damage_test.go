@@ -1,6 +1,10 @@
 package main
 
-import "github.com/stretchr/testify/require"
+import (
+	"slices"
+
+	"github.com/stretchr/testify/require"
+)
 
 // prune lets all but the newest increment of a repository expire. It returns the number of removed increments, and
 // the reasons for which chains stay. It runs on a host that has no hints and knows no other copy.
@@ -74,8 +78,13 @@ func resumeDamagedRepozo(s *site) {
 	s.requirePruned("bms1/repo")
 }
 
+// hasEmptiedReports reports whether the release of the sample took an emptied copy for damage.
+func (s *site) hasEmptiedReports() bool { return slices.Compare(s.version, []int{1, 1, 0}) < 0 }
+
 func resumeEmptiedTarget(s *site) {
-	s.requireRetained("bms1/repo", emptiedReport, "damaged-target")
+	if s.hasEmptiedReports() {
+		s.requireRetained("bms1/repo", emptiedReport, "damaged-target")
+	}
 	require.Contains(s.t, s.problems("--target share"), emptiedTarget)
 
 	s.audit("--ship share")
@@ -85,8 +94,10 @@ func resumeEmptiedTarget(s *site) {
 }
 
 func resumeEmptiedRepository(s *site) {
-	s.requireRetained("bms1/repo", emptiedReport, "damaged-target")
-	s.requireRetained("share", sourceReport, "damaged-elsewhere")
+	if s.hasEmptiedReports() {
+		s.requireRetained("bms1/repo", emptiedReport, "damaged-target")
+		s.requireRetained("share", sourceReport, "damaged-elsewhere")
+	}
 
 	// No policy says which of the target's chains the repository should have, so it gets none.
 	s.audit("--ship share")

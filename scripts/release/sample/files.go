@@ -27,6 +27,9 @@ func writeArchive(path, dir string) error {
 			return err
 		}
 		header := &tar.Header{Name: name, Mode: int64(info.Mode().Perm()), ModTime: info.ModTime()}
+		if d.Name() == "Data.fs" {
+			header.Format = tar.FormatPAX // it keeps the fraction of the second, which is the signature of a recovery
+		}
 		if d.IsDir() {
 			header.Name += "/"
 			return archive.WriteHeader(header)

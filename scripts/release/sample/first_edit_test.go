@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"encoding/json"
-	"os"
 	"path"
 	"slices"
 	"strings"
@@ -14,8 +13,6 @@ import (
 // This file has the steps that change the files of a sample.
 
 func (p *process) output() string { return p.stdout.String() + p.stderr.String() }
-
-func (s *site) rename(from, to string) { require.NoError(s.t, os.Rename(s.path(from), s.path(to))) }
 
 // edit changes the members of a JSON file.
 func (s *site) edit(name string, change func(members map[string]any)) {

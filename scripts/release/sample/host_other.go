@@ -7,4 +7,4 @@ import (
 	"os/exec"
 )
 
-func onHost(cmd *exec.Cmd, _, _ string) { cmd.Err = errors.ErrUnsupported }
+func onHost(cmd *exec.Cmd, _, _ string, _ ...string) { cmd.Err = errors.ErrUnsupported }

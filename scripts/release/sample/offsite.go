@@ -49,6 +49,7 @@ func (o offSite) serve(s *site, do func()) {
 		return
 	}
 	bucket := s3test.StartNamed(s.t, siteName)
+	s.bucket = bucket
 	s.env = append(bucket.Env(), "AWS_ENDPOINT_URL="+bucket.Endpoint)
 	if !o.encrypted {
 		s.env = append(s.env, "ZODBREPL_KEY=none")

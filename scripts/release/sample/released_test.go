@@ -2,6 +2,7 @@ package main
 
 import (
 	"archive/tar"
+	"bytes"
 	"compress/gzip"
 	"encoding/json"
 	"errors"
@@ -73,15 +74,18 @@ func forEachSample(t *testing.T, inPlace bool, pick func(check) func(*site)) {
 // openSample returns a copy of a scenario in the sample directory of a release.
 func openSample(t *testing.T, dir, name string, inPlace bool) *site {
 	s := newSite(t, binary, t.TempDir(), inPlace)
-	extract(t, filepath.Join(dir, name+archiveExt), s.dir)
 	doc, err := os.ReadFile(filepath.Join(dir, name+expectedExt))
 	require.NoError(t, err)
 	require.NoError(t, json.Unmarshal(doc, &s.expected))
+	s.version = versionOf(t, filepath.Dir(dir))
 	s.clock = s.MadeAt.Add(time.Hour)
+	s.extract(filepath.Join(dir, name+archiveExt))
 	return s
 }
 
-func extract(t *testing.T, path, dir string) {
+// extract unpacks an archive into the site. An upgrade leaves a site on its disk, so the records get the id of this one.
+func (s *site) extract(path string) {
+	t, dir, disk := s.t, s.dir, s.diskID()
 	f, err := os.Open(path)
 	require.NoError(t, err)
 	defer f.Close()
@@ -100,6 +104,9 @@ func extract(t *testing.T, path, dir string) {
 		}
 		content, err := io.ReadAll(archive)
 		require.NoError(t, err)
+		if s.Disk != "" {
+			content = bytes.ReplaceAll(content, []byte(s.Disk), []byte(disk))
+		}
 		require.NoError(t, os.WriteFile(name, content, info.Mode()))
 		require.NoError(t, os.Chtimes(name, header.ModTime, header.ModTime))
 	}

@@ -50,6 +50,25 @@ var scenarios = map[string]func(*site){
 	"damaged-repozo":     makeDamagedRepozo,
 	"emptied-target":     makeEmptiedTarget,
 	"emptied-repository": makeEmptiedRepository,
+
+	"holds":         makeHolds,
+	"damaged-files": makeDamagedFiles,
+	"failed-drill":  makeFailedDrill,
+	"retired":       makeRetired,
+	"recovered":     makeRecovered,
+	"older-chains":  makeOlderChains,
+
+	"audit-put-off":       makePutOff,
+	"audit-replaced-file": makeReplacedFile,
+	"audit-moved-chain":   makeMovedChain,
+	"audit-new-target":    makeNewTarget,
+	"audit-outage":        makeOutage,
+	"audit-refill":        makeRefill,
+
+	"rotated-target":       makeRotatedTarget,
+	"rotated-repository":   makeRotatedRepository,
+	"unmounted-target":     makeUnmountedTarget,
+	"unmounted-repository": makeUnmountedRepository,
 }
 
 // makeChains leaves three chains on the target, with a pack between them. The first one is pruned from the master's

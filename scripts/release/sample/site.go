@@ -13,13 +13,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/sys/diskspace"
+	"zodbrepl/internal/testing/s3test"
 )
 
 // The commands that make a sample see the directory of the site at siteRoot.
 const (
-	mountPoint = "/srv"
-	siteName   = "sample"
-	siteRoot   = mountPoint + "/" + siteName
+	siteName = "sample"
+	siteRoot = "/srv/" + siteName
 )
 
 // site is a directory that several hosts share. Host bms1 has bms1/Data.fs, bms1/blobs and the repository bms1/repo;
@@ -30,6 +32,11 @@ type site struct {
 	binary string
 	dir    string
 	env    []string // more variables for the commands
+	disks  []string // mount points, at which each command finds a new and empty file system
+	// bucket is the server of offSite.serve.
+	bucket *s3test.Server
+	// version is that of the release which made the sample. Only the tests know it.
+	version []int
 	// inPlace is true if commands have the host names and paths of the sample, and not those of this machine.
 	inPlace bool
 	// clock replaces the real one, unless it is zero. Each commit and each command advances it by a minute.
@@ -45,9 +52,13 @@ type expected struct {
 	Settings map[string][]string `json:"settings,omitempty"`
 	// Audits has the times that the master's status showed for each copy.
 	Audits []auditTimes `json:"audits,omitempty"`
+	// Holds has the holds that the master's status showed.
+	Holds []hold `json:"holds,omitempty"`
+	// Disk is the id of the file system that had the site.
+	Disk string `json:"disk,omitempty"`
 }
 
-// newSite makes an empty site, which must be alone in the directory parent.
+// newSite makes an empty site in the directory parent.
 func newSite(t testing.TB, binary, parent string, inPlace bool) *site {
 	s := &site{t: t, binary: binary, dir: filepath.Join(parent, siteName), inPlace: inPlace}
 	s.Moments = map[string][]moment{}
@@ -67,16 +78,13 @@ func prepareNamespaces(binary, dir string) error {
 	if out, err := build.CombinedOutput(); err != nil {
 		return fmt.Errorf("building %s: %w\n%s", enterProgram, err, out)
 	}
-	parent, err := os.MkdirTemp("", "probe")
+	empty, err := os.MkdirTemp("", "probe")
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(parent)
-	if err := os.Mkdir(filepath.Join(parent, siteName), 0o755); err != nil {
-		return err
-	}
+	defer os.RemoveAll(empty)
 	cmd := exec.Command(binary, "version")
-	onHost(cmd, "bms1", parent)
+	onHost(cmd, "bms1", empty)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot run %s in user, mount and UTS namespaces: %w\n%s", binary, err, out)
 	}
@@ -84,6 +92,13 @@ func prepareNamespaces(binary, dir string) error {
 }
 
 func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
+
+// diskID returns the id by which zodbrepl recognises the file system of the site.
+func (s *site) diskID() string {
+	disk, err := diskspace.At(s.dir)
+	require.NoError(s.t, err)
+	return disk.ID
+}
 
 func (s *site) mkdir(names ...string) {
 	for _, name := range names {
@@ -106,6 +121,8 @@ func (s *site) flip(name string, at int) {
 	content[at] ^= 1
 	s.write(name, content)
 }
+
+func (s *site) rename(from, to string) { require.NoError(s.t, os.Rename(s.path(from), s.path(to))) }
 
 // remove removes the files and directories that match the patterns. Each pattern must match.
 func (s *site) remove(patterns ...string) {
@@ -158,7 +175,7 @@ func (s *site) command(host, line string, more ...string) *process {
 		p.Env = append(p.Env, "ZODBREPL_NOW="+s.now().Format(time.RFC3339))
 	}
 	if s.inPlace {
-		onHost(p.Cmd, host, filepath.Dir(s.dir))
+		onHost(p.Cmd, host, s.dir, s.disks...)
 	}
 	return p
 }

@@ -1,0 +1,52 @@
+package main
+
+import "github.com/stretchr/testify/require"
+
+// putBack replaces the directory at a path by the one that exchange has moved away.
+func (s *site) putBack(dir string) {
+	s.remove(dir)
+	s.rename("shelf", dir)
+}
+
+// The returning disk gets its records back: when it was verified, and which chains it had.
+func resumeRotatedTarget(s *site) {
+	verified := s.Audits[1].Verified
+	require.NotEmpty(s.t, verified)
+	require.NotEqual(s.t, verified, s.auditTimes()[1].Verified)
+
+	s.putBack("share")
+	s.loseOldChain("share")
+	s.shipDelta("bms1", "share")
+	require.Equal(s.t, verified, s.auditTimes()[1].Verified)
+	require.NotContains(s.t, s.problems("--target share"), emptiedTarget)
+
+	s.audit("--ship share")
+	s.requireChains("share", 1, 1, 2)
+}
+
+// The returning repository continues the log of the target, and does not begin another history.
+func resumeRotatedRepository(s *site) {
+	s.putBack("bms1/repo")
+	require.Contains(s.t, s.fail(5, "bms1", "ship -r bms1/repo --to share"), "has been away")
+
+	today := s.commit("bms1", "today", small)
+	s.backup("bms1", "--ship share")
+	s.requireChains("share", 1, 1, 1, 1)
+	s.requireMoments("share", today)
+}
+
+func notMounted(dir string) string {
+	return "WARNING " + siteRoot + "/" + dir + " is not mounted: since"
+}
+
+func resumeUnmountedTarget(s *site) {
+	require.Contains(s.t, s.problems("--target noticed"), notMounted("noticed"))
+
+	s.backup("bms1", "--ship unnoticed")
+	require.Contains(s.t, s.problems("--target unnoticed"), notMounted("unnoticed"))
+}
+
+func resumeUnmountedRepository(s *site) {
+	s.backup("bms1", "")
+	require.Contains(s.t, s.problems(""), notMounted("bms1/repo"))
+}
