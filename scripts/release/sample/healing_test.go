@@ -9,7 +9,7 @@ import (
 func resumePutOff(s *site) {
 	const warning = "WARNING .*share has lost .* of older backups"
 	require.Regexp(s.t, warning, s.problems("--target share"))
-	require.NotContains(s.t, s.problems("--target share"), "share is damaged")
+	require.NotContains(s.t, s.problems("--target share"), "CRITICAL "+siteRoot+"/share")
 
 	s.audit("--ship share")
 	s.requireChains("share", 1, 1)

@@ -35,8 +35,8 @@ func (s *site) addChain(options string) {
 	s.backup("bms1", "--full "+options)
 }
 
-// makeHolds leaves holds that are three days old: in the target for the standby bms2, which lags, and in the repository
-// for damage in the master's Data.fs.
+// makeHolds leaves holds that are three days old: in the target for the standby bms2, which lags, and in the
+// repository for damage in the master's Data.fs.
 func makeHolds(s *site) {
 	s.backdate(3)
 	startTwoChains(s, "share")

@@ -83,7 +83,8 @@ func openSample(t *testing.T, dir, name string, inPlace bool) *site {
 	return s
 }
 
-// extract unpacks an archive into the site. An upgrade leaves a site on its disk, so the records get the id of this one.
+// extract unpacks an archive into the site. An upgrade leaves a site on its disk, so the records get the id of
+// this disk.
 func (s *site) extract(path string) {
 	t, dir, disk := s.t, s.dir, s.diskID()
 	f, err := os.Open(path)
