@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/hintfacts"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -69,7 +70,7 @@ func (w sweeper) removeDead(ctx context.Context, dir string, entries []fs.DirEnt
 	}
 	for name, written := range files {
 		ours := strings.HasSuffix(name, "."+w.route.source()+durable.TempSuffix)
-		age := newest.Sub(written)
+		age := clock.FileAge(written, newest)
 		old := strings.HasSuffix(name, durable.TempSuffix) && age > staleAfter &&
 			(dir == history.Dir || repository.StampOf(name) != "")
 		if !ours && !old && !backend.IsCreateTemp(name) && !backend.IsOldProbe(name, age) {

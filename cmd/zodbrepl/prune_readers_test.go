@@ -10,7 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/restore/restoretest"
@@ -47,6 +50,35 @@ func TestPruneLeavesTheChainOfARecoveryOnAnotherHost(t *testing.T) {
 		after, _ := p.run(0, prune...)
 		require.Contains(t, after, " all ")
 	}
+}
+
+func TestALeaseAgesByTheTestClock(t *testing.T) {
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.Mkdir("repo", 0o755))
+	for n, now := range []string{"2024-03-01T10:00:00Z", "2024-03-01T11:00:00Z"} {
+		t.Setenv("ZODBREPL_NOW", now)
+		require.NoError(t, grow("Data.fs", n == 0, 1, 100, "", false))
+		success(t, "backup", "-f", "Data.fs", "-r", "repo", "--full")
+	}
+
+	const chain = "2024-03-01-10-00-00"
+	repo := backend.Dir("repo")
+	require.NoError(t, catalog.NewArrival(repo, chain).Renew(t.Context()))
+	lease := repository.NewLease(repo, repository.Increment{Stamp: chain})
+	defer lease.Release()
+	lease.Renew(t.Context())
+
+	leasesAfterPrune := func(now string) []string {
+		t.Setenv("ZODBREPL_NOW", now)
+		success(t, "prune", "-r", "repo", "--keep-last", "1")
+		leases, err := filepath.Glob("repo/readers/*")
+		require.NoError(t, err)
+		return leases
+	}
+	require.Len(t, leasesAfterPrune("2024-03-02T10:00:00Z"), 2)
+	require.FileExists(t, "repo/"+chain+".fsz")
+	require.Empty(t, leasesAfterPrune("2024-03-02T12:00:00Z"))
+	require.NoFileExists(t, "repo/"+chain+".fsz")
 }
 
 func TestAKilledReaderRetainsItsChainForADay(t *testing.T) {

@@ -93,21 +93,22 @@ func Probe(ctx context.Context, p Place) (f Facts, ahead time.Duration, err erro
 		case f.Written.After(ended):
 			ahead = f.Written.Sub(ended)
 		}
-		return removeProbes(ctx, p, f.Written)
+		return removeProbes(ctx, p, probe, f.Written)
 	})
 	return f, ahead, err
 }
 
-func removeProbes(ctx context.Context, p Place, now time.Time) error {
+// removeProbes removes the old probes. own is that of this run, which was written now.
+func removeProbes(ctx context.Context, p Place, own string, now time.Time) error {
 	entries, err := p.List(ctx, "")
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
-		if !probes().MatchString(e.Name()) {
+		if e.Name() == own || !probes().MatchString(e.Name()) {
 			continue
 		}
-		if fi, err := e.Info(); err == nil && IsOldProbe(e.Name(), now.Sub(fi.ModTime())) {
+		if fi, err := e.Info(); err == nil && IsOldProbe(e.Name(), clock.FileAge(fi.ModTime(), now)) {
 			if err := p.Remove(ctx, e.Name()); err != nil {
 				return err
 			}

@@ -72,7 +72,8 @@ func (l *Lease) Renew(ctx context.Context) {
 	ctx, cancel := clock.Within(ctx, leaseWriteLimit)
 	defer cancel()
 	host, _ := nodename.Get() // it is for people
-	content, err := json.Marshal(Reader{Host: host, Renewed: time.Now().UTC().Truncate(time.Second)})
+	now, _ := clock.Now()     // without it, the time of the file counts
+	content, err := json.Marshal(Reader{Host: host, Renewed: now.UTC().Truncate(time.Second)})
 	if err == nil {
 		err = backend.WriteFile(ctx, p, l.name, append(content, '\n'))
 	}
@@ -181,7 +182,10 @@ type Reader struct {
 
 // Expired reports whether the reader has died. A time far ahead counts as that too, or a clock that was wrong once
 // would retain the chain for years.
-func (r Reader) Expired() bool { return time.Since(r.Renewed).Abs() > leaseLasts }
+func (r Reader) Expired() bool {
+	now, err := clock.Now()
+	return err == nil && now.Sub(r.Renewed).Abs() > leaseLasts
+}
 
 // ReadReaders returns the leases in the repository, or with dir in one of its quarantine directories. One that cannot
 // be read, as that of another account, has no Host, and the time of its file.

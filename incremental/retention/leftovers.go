@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/kernel"
 )
@@ -353,8 +354,9 @@ func lastChange(e fs.DirEntry) (time.Time, int64) {
 	fi, err := e.Info()
 	if err == nil {
 		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
-			return kernel.Changed(st), fi.Size()
+			return clock.LastChange(kernel.Changed(st), fi.ModTime()), fi.Size()
 		}
 	}
-	return time.Now().AddDate(1, 0, 0), 0
+	now, _ := clock.Now() // the prune has failed without it
+	return now.AddDate(1, 0, 0), 0
 }

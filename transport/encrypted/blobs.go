@@ -21,6 +21,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -74,7 +75,8 @@ func (p *place) sweep(ctx context.Context) {
 	entries, _ := p.inner.List(ctx, blob.Store.Temp())
 	for _, e := range entries {
 		fi, err := e.Info()
-		if err == nil && strings.HasSuffix(e.Name(), durable.TempSuffix) && time.Since(fi.ModTime()) > abandoned {
+		if err == nil && strings.HasSuffix(e.Name(), durable.TempSuffix) &&
+			clock.FileAge(fi.ModTime(), time.Now()) > abandoned {
 			_ = p.inner.Remove(ctx, blob.Store.Temp()+"/"+e.Name())
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/nodename"
 )
 
@@ -35,8 +36,13 @@ func (a *Arrival) Renew(ctx context.Context) error {
 		return nil
 	}
 	a.renewed = time.Now()
+	now, err := clock.Now()
+	if err != nil {
+		return err
+	}
+
 	host, _ := nodename.Get() // it is for people
-	content, err := json.Marshal(repository.Reader{Host: host, Renewed: a.renewed.UTC().Truncate(time.Second)})
+	content, err := json.Marshal(repository.Reader{Host: host, Renewed: now.UTC().Truncate(time.Second)})
 	if err != nil {
 		return err
 	}

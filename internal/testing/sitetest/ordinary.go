@@ -34,6 +34,8 @@ var ordinaries = append([]ordinary{
 	{"the repository is pruned during verify", func(h history) { h.pruneDuringVerify(h.master + repository) }},
 	{"a target is pruned during verify", func(h history) { h.pruneDuringVerify(pick(h, directory, bucket)) }},
 	{"other jobs run during the audit", history.workDuringAudit},
+	{"a reader is killed", history.killReader},
+	{"a writer is killed", history.killWriter},
 }, plannedChanges...)
 
 // Ordinary has a subtest for each ordinary event on a site of five weeks, if the name is wanted. The seed

@@ -75,7 +75,7 @@ func (s *site) pass(d time.Duration) {
 var (
 	standbyWarning = regexp.MustCompile(`msg="(a standby lags|(a standby|the former master) does not follow)`)
 	allClear       = regexp.MustCompile(`.*msg="a standby follows again".*\n`)
-	// The operator cannot follow this step: prune takes the age of a file from the real clock.
+	// Such blobs only take space, and the operator leaves them.
 	orphans = regexp.MustCompile(`warning: no blob list refers to .*\n`)
 	// A master that returns remembers the disk of its own time, and gives the present one those chains.
 	restored = regexp.MustCompile(`.*msg="lost or damaged files were restored" repository=\S*/directory .*\n`)
