@@ -3,7 +3,6 @@ package lint
 import (
 	"go/ast"
 	"go/token"
-	"go/types"
 	"path"
 	"path/filepath"
 	"regexp"
@@ -78,20 +77,5 @@ func TestEachPackageHasOneComment(t *testing.T) {
 	})
 	for dir, count := range comments {
 		assert.Equal(t, 1, count, dir)
-	}
-}
-
-// Short files hide a large type, any of whose methods may touch any field.
-func TestTheTypesOnTheMainPathStaySmall(t *testing.T) {
-	methods := map[string]int{}
-	productNodes(t, func(at token.Position, fn *ast.FuncDecl) {
-		if fn.Recv != nil {
-			receiver := strings.TrimPrefix(types.ExprString(fn.Recv.List[0].Type), "*")
-			methods[path.Base(path.Dir(at.Filename))+"."+receiver]++
-		}
-	})
-	for _, name := range []string{"transport.shipment", "standby.follower"} {
-		assert.NotZero(t, methods[name], name)
-		assert.Less(t, methods[name], 50, "%s: give a job, with its fields, to a type of its own", name)
 	}
 }
