@@ -45,7 +45,7 @@ func (s *blobSite) commit(oids ...filestorage.OID) filestorage.TID {
 }
 
 func (s *blobSite) backup(change ...func(*incremental.BackupOptions)) {
-	s.Backup(append(change, func(o *incremental.BackupOptions) { o.Blobs.Directory = s.blobs })...)
+	s.Backup(append(change, s.asNode, func(o *incremental.BackupOptions) { o.Blobs.Directory = s.blobs })...)
 }
 
 // history has a blob that changes, others that do not, and a pack. It returns the tids.

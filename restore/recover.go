@@ -12,6 +12,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
@@ -187,6 +188,12 @@ func (r *recovery) choose(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if head := r.catalog.Past.Head; head.Epoch > 1 { // the catalog has read these entries
+		if r.zeros, err = r.catalog.Repo.Log().Zeros(ctx, head); err != nil {
+			return err
+		}
+	}
+
 	request := catalog.Request{At: r.At, Until: r.Until}
 	if r.Output != "" && r.scratch == "" { // a placeholder must not get the blob directory of another Data.fs
 		if request.Output = []any{r.Output}; r.Blobs.Directory != "" {
@@ -209,6 +216,7 @@ func (r *recovery) choose(ctx context.Context) (err error) {
 type recovery struct {
 	RecoverOptions
 	catalog    *catalog.Catalog
+	zeros      history.Zeros // that led to the head of its log
 	plan       *catalog.Plan
 	increments []repository.Increment // that are read: those of the plan, or see rescue and Snapshots
 	chain      []repository.Increment // that they are the beginning of

@@ -52,8 +52,11 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 	}
 	defer closer.Close()
 
-	if continuity.IsSigned(old) && r.follows(ctx, old, result, index) {
-		return replacement{isSuperseded: true}, nil
+	var loss continuity.Loss
+	if epoch, isSigned := continuity.SignedEpoch(old, r.zeros); isSigned && r.follows(ctx, old, result, index) {
+		if loss, err = r.findLoss(ctx, old, epoch, result); err == nil && loss.Reason == "" {
+			return replacement{isSuperseded: true}, nil
+		}
 	}
 	if r.Discard {
 		return none, ctx.Err()
@@ -70,7 +73,13 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 	}
 
 	// This happens once only if the result is signed. Otherwise each pack would leave one more file.
-	if continuity.IsSigned(result) && r.looksRecovered(old) && r.follows(ctx, old, result, index) {
+	_, isSigned := continuity.SignedEpoch(result, r.zeros)
+	switch {
+	case loss.Reason != "" && !loss.IsCertain && isSigned:
+		return replacement{doubt: loss.Reason}, nil
+	case loss.Reason != "":
+		s.doubt = loss.Reason
+	case isSigned && r.looksRecovered(old) && r.follows(ctx, old, result, index):
 		return replacement{doubt: cmp.Or(s.doubt, doubtOfOrigin)}, nil
 	}
 	return none, r.refuseSurplus(ctx, old, s)

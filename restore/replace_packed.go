@@ -9,7 +9,8 @@ import (
 )
 
 // A spare Data.fs that is recovered again and again has commits that the master's packs remove, and whose chains
-// expire. It gives them up as a standby does, provided that it has no commit of its own.
+// expire. It gives them up as a standby does, provided that it has no commit of its own, and none that the master
+// has lost.
 
 // follows reports whether the result is a later state of the history of the old output: a pack explains each commit
 // that only the old output has. That alone does not show that the master made those commits. index is that of the
@@ -33,6 +34,17 @@ func (r *recovery) follows(ctx context.Context, old, result *filestorage.File, i
 	c.Tried = ^continuity.ProbeChain // the chain of the old output may have expired
 	v, err := c.Decide(ctx)
 	return err == nil && v.Relation == continuity.Packed
+}
+
+// findLoss returns the evidence that a failover or a rollback has lost the last commit of the old output, which is
+// signed with that epoch, although the result follows it.
+func (r *recovery) findLoss(ctx context.Context, old *filestorage.File, epoch int, result *filestorage.File) (
+	continuity.Loss, error,
+) {
+	_, last := endOfFile(old)
+	both := continuity.Recoveries{Earlier: old, Last: last, Epoch: epoch, Later: result, Chain: r.res.Chain,
+		Catalog: r.catalog, Zeros: r.zeros}
+	return both.FindLoss(ctx)
 }
 
 // looksRecovered reports whether an output is as release 1.0 and ZODB's repozo leave it, which sign nothing. A server

@@ -143,12 +143,7 @@ func TestAPackDoesNotExplainCommitsThatMayBeNowhereElse(t *testing.T) {
 			s.commit(constantOID)
 			s.backup()
 			s.requireCurrent()
-			require.NoError(s.T, s.G.Close())
-			require.NoError(s.T, os.WriteFile(s.G.Path(), before, 0o644))
-			g, err := fixtures.Open(s.G.Path(), fixtures.Options{NoSync: true, Now: s.Now})
-			require.NoError(s.T, err)
-			s.T.Cleanup(func() { g.Close() })
-			s.G = g
+			s.rollBack(before)
 			s.backup(restoretest.Replaced)
 		},
 	} {

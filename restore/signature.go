@@ -17,7 +17,7 @@ func (r *recovery) sign(path string, ext filestorage.Extent) {
 	if r.inherited() != nil {
 		return
 	}
-	if err := setFraction(path, continuity.Signature(ext.End, ext.Last)); err != nil {
+	if err := setFraction(path, continuity.Signature(ext.End, ext.Last, r.zeros)); err != nil {
 		r.Log.Info("cannot set the modification time by which a later recovery recognises this one", "data", r.Output,
 			"err", err)
 	}

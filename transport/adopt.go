@@ -83,7 +83,8 @@ func (p *past) readProvenance(ctx context.Context, data string) (of provenance, 
 	defer closer.Close()
 
 	of.isUnused = auditstate.Used{Data: data}.IsNewHost(true)
-	of.isRecovered = of.isUnused && continuity.IsSigned(f)
+	_, isSigned := continuity.SignedEpoch(f, p.zeros)
+	of.isRecovered = of.isUnused && isSigned
 	if newest := p.sight.Epochs[len(p.sight.Epochs)-1]; newest.Kind.Closes() {
 		return of, nil // the master that this promotion has replaced has the commits of the closed epoch
 	}

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -177,4 +178,63 @@ func TestAPackHidesNoRollbackOfTheJournalOfATarget(t *testing.T) {
 	require.NoError(t, os.Remove(m.g.Path()+".old"))
 	_, err := Ship(t.Context(), m.to(dir))
 	require.ErrorIs(t, err, repository.ErrWentBack)
+}
+
+// The object of the journal is written again and packed, so the packed Data.fs shows no loss.
+func TestAPackDoesNotExplainAJournalThatTheHistoryHasLeft(t *testing.T) {
+	for name, c := range map[string]struct {
+		isLost, isPromoted bool
+		isTidied           bool // as a live backup does before it removes the older journals
+	}{
+		"a failover has lost it, and the target lags": {isLost: true, isPromoted: true},
+		"a failover has lost it, and a live backup":   {isLost: true, isPromoted: true, isTidied: true},
+		"a rollback has lost it":                      {isLost: true},
+		"a failover has lost nothing":                 {isPromoted: true, isTidied: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, dir := newMaster(t), t.TempDir()
+			m.write(1000)
+			first := m.backup()
+			m.ship(dir)
+			m.write(1000)
+			old := m.g.Size()
+			m.write(1000)
+			file := m.commitLive(dir, 0)
+			had := tree(t, dir)[file]
+			switch {
+			case !c.isLost:
+				m.backup()
+			case c.isTidied:
+				m.goBack(first.Position)
+			default:
+				m.goBack(old)
+				_, err := incremental.Backup(t.Context(), incremental.BackupOptions{Data: m.g.Path(),
+					Repository: m.repo, Now: func() time.Time { return m.now.Add(time.Minute) }})
+				require.NoError(t, err)
+			}
+			if c.isPromoted {
+				m.promote()
+			}
+
+			m.now = m.now.Add(time.Hour)
+			m.write(1000)
+			m.pack()
+			require.NoError(t, os.Remove(m.g.Path()+".old"))
+			m.backup()
+			o := m.to(dir)
+			o.Replaced = !c.isPromoted
+			_, err := Ship(t.Context(), o)
+			require.NoError(t, err)
+			if c.isTidied {
+				left := repository.LeftJournals{Data: m.g.Path(), Log: slog.New(slog.DiscardHandler)}
+				require.NoError(t, left.Settle(t.Context(), backend.Dir(dir), 2, []history.Name{first.Entry.Name}))
+			}
+
+			kept, isKept := tree(t, dir)[file+durable.QuarantineSuffix]
+			require.Equal(t, c.isLost, isKept)
+			if isKept {
+				require.Equal(t, had, kept)
+			}
+		})
+	}
 }

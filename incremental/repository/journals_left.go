@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/repo/forks"
 	"zodbrepl/internal/zodb/revisions"
 )
 
@@ -87,7 +88,7 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 		end, err := confirmedJournalEnd(ctx, p, of)
 		last, lost := end.last, false
 		if err == nil && last != 0 {
-			lost, err = l.lost(ctx, data, p, of, last)
+			lost, err = l.lost(ctx, data, p, epoch, of, last)
 		}
 		if err == nil && !lost && end.isDamaged {
 			err = l.keepDamaged(ctx, p, of)
@@ -169,13 +170,16 @@ func (l LeftJournals) open(ctx context.Context) (*filestorage.File, io.Closer, e
 }
 
 // lost reports whether what comes next lacks the last transaction of a journal, and no pack explains it. data may be
-// nil.
-func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, p backend.Source, of history.Name,
+// nil. epoch is that of the place.
+func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, p backend.Source, epoch int, of history.Name,
 	tid filestorage.TID) (bool, error) {
 	if data != nil {
 		has, packed, err := Keeps(ctx, data, tid)
 		if packed && !isInNextDelta(ctx, p, of, tid) {
-			packed, err = packExplains(ctx, data, p, of)
+			packed, err = l.mayBePacked(ctx, p, epoch, of, tid)
+			if packed {
+				packed, err = packExplains(ctx, data, p, of)
+			}
 		}
 		if err != nil || has || packed {
 			return false, err
@@ -186,6 +190,29 @@ func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, p backen
 	}
 	_, has, err := FindTransaction(ctx, l.Repository, tid)
 	return !has, err
+}
+
+// mayBePacked reports whether the history is known to have gone on with the last transaction of a journal, so that a
+// pack may have removed it. A promotion may have left it behind, and Replaced announces a rollback.
+func (l LeftJournals) mayBePacked(ctx context.Context, p backend.Source, epoch int, of history.Name,
+	tid filestorage.TID) (bool, error) {
+	switch {
+	case l.Replaced:
+		return false, nil
+	case l.Repository != nil: // it has a promotion before the place does
+		p = l.Repository
+	case of.Epoch == epoch:
+		return true, nil
+	}
+
+	log := ReadLog(p)
+	sight := log.Sight(ctx, history.Line{}, history.Hint{})
+	head := sight.Line().At
+	if sight.Err != nil || head.Epoch < epoch {
+		return false, sight.Err
+	}
+	zeros, err := log.Zeros(ctx, head)
+	return err == nil && forks.LeftBehind(zeros, of.Epoch, tid) == nil, err
 }
 
 // packExplains reports whether no object of a journal has an older revision in Data.fs. Where damage or writer.key

@@ -13,9 +13,12 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
+	"zodbrepl/restore/rejoin"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
 )
@@ -225,6 +228,56 @@ func TestAStandbyThatHadMoreOfAJournalThanThePromotedOneKeepsIt(t *testing.T) {
 			other.RequireCurrent()
 		})
 	}
+}
+
+// The standby has applied an older entry than the promoted one, and a later commit. The entries between are pruned.
+func TestAPackDoesNotExplainWhatAStandbyHadMoreOfAJournal(t *testing.T) {
+	for name, isLost := range map[string]bool{"the promoted host had it": false, "it was lost": true} {
+		t.Run(name, func(t *testing.T) {
+			p := restoretest.Following(t)
+			other := p.Node("other", backend.Dir(restoretest.Mkdir(t, p.Dir, "second")))
+			require.NoError(t, restoretest.Carry(p.Repo, other.Shipped))
+			overwrite(t, p.G)
+			if isLost {
+				p.Step(0)
+			}
+			overwrite(t, p.G)
+			_, end, _ := restoretest.WriteJournal(t, other.Shipped, p.G.Path(), "", other.Shipped)
+			if !isLost {
+				p.Step(0)
+			}
+			_, err := other.Watch()
+			require.NoError(t, err)
+			require.Equal(t, end, other.State().Applied.Boundary.Boundary)
+			had := other.StandbyBytes()
+
+			f := p.FailOver(0)
+			overwrite(t, f.Next)
+			require.NoError(t, f.Next.Pack(f.Next.LastTID()))
+			f.Continue(0, func(o *incremental.BackupOptions) { o.KillOld = true })
+			other.Shipped = p.Shipped
+			_, err = other.Watch()
+			if isLost {
+				require.ErrorIs(t, err, fault.Diverged)
+				restoretest.RequireSame(t, had, other.StandbyBytes())
+				saved, err := rejoin.Run(t.Context(), rejoin.Options{Data: other.Data, Source: other.Shipped})
+				require.NoError(t, err)
+				restoretest.RequireSame(t, had, restoretest.Read(t, saved.Saved))
+			}
+			_, err = other.Watch()
+			require.NoError(t, err)
+			restoretest.RequireSame(t, p.StandbyBytes(), other.StandbyBytes())
+		})
+	}
+}
+
+// overwrite commits a new revision of one object, always the same.
+func overwrite(t *testing.T, g *fixtures.Grower) {
+	txn := g.Begin("", "", nil)
+	txn.Store(5001, []byte("revision"))
+	require.NoError(t, txn.Vote())
+	_, err := txn.Finish()
+	require.NoError(t, err)
 }
 
 func TestAPromotionNamesAStandbyThatHasMore(t *testing.T) {

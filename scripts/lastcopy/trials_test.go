@@ -206,6 +206,18 @@ var trials = map[string]func(s *site) trial{
 		s.onlyChain()
 		return trial{line: recoverSpare, code: 5, loss: func(int) error { return s.isAt("b", lost) }}
 	},
+	"recover meets an earlier recovery with a commit that a failover has lost": func(s *site) trial {
+		s.store("a", 2)
+		s.begin(backup, ship, watch)
+		lost := s.store("a", 2)
+		const recoverC = "recover -o c/Data.fs --blobs c/blobs -r "
+		restoretest.Mkdir(s.t, s.dir, "c")
+		s.run(backup, recoverC+"repo", promote)
+		s.store("b", 2)
+		s.pack("b")
+		s.run(backupB, "prune -r share --keep-last 1")
+		return trial{line: recoverC + "share", code: 5, loss: func(int) error { return s.keeps("c", lost) }}
+	},
 	"recover keeps a file that only looks like an earlier recovery": func(s *site) trial {
 		s.beginSpare()
 		own := s.store("b", 1)

@@ -59,9 +59,10 @@ var allowed = []struct{ from, to string }{
 		"internal/streams internal/sys/clock internal/sys/durable internal/sys/nodename internal/zodb/patch " +
 		"internal/zodb/salvage"},
 	{"internal/repo/continuity", "filestorage filestorage/objects incremental/backend incremental/hints " +
-		"incremental/history incremental/repository internal/fault internal/repo/catalog internal/repo/hintfacts " +
-		"internal/streams internal/zodb/revisions internal/zodb/salvage"},
+		"incremental/history incremental/repository internal/fault internal/repo/catalog internal/repo/forks " +
+		"internal/repo/hintfacts internal/streams internal/zodb/revisions internal/zodb/salvage"},
 	{"internal/repo/dirlimit", "internal/fault"},
+	{"internal/repo/forks", "filestorage incremental/history"},
 	{"internal/repo/hintfacts", "incremental/backend incremental/finding incremental/hints incremental/history " +
 		"internal/fault internal/repo/layers internal/sys/diskspace"},
 	{"internal/repo/keyinput", "incremental/backend incremental/history incremental/repository internal/fault " +

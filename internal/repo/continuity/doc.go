@@ -15,7 +15,8 @@
 //   - It keeps the file that it has read as Data.fs.old, unless pack-keep-old is off.
 //
 // Without Data.fs.old, a rollback passes for a pack if each object of the lost transactions was written again or is
-// gone. The same commits and pack without the rollback give the same bytes.
+// gone. The same commits and pack without the rollback give the same bytes. So where the log shows that the history
+// went on without a commit, no pack explains it: see [Recoveries.FindLoss], and package forks for a known epoch.
 //
 // # Targets
 //
