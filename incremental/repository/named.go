@@ -91,6 +91,16 @@ func DropName(ctx context.Context, p backend.Place, id string) error {
 	if !isNameID(id) {
 		return fmt.Errorf("%q is not the id of a name", id)
 	}
+	err := p.Create(ctx, namePath(id+droppedExt), nil)
+	if !fault.MayBeFull(err) {
+		return err
+	}
+
+	// The name may keep the chains that fill the disk, and an encrypted mark needs space. The file of the name gives
+	// up its own. After a crash, this copy has neither file, and the other copies decide whether the name is in force.
+	if p.Remove(ctx, namePath(id)) != nil {
+		return err
+	}
 	return p.Create(ctx, namePath(id+droppedExt), nil)
 }
 

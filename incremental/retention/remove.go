@@ -23,9 +23,10 @@ import (
 
 // removal removes entries of a log with all that belongs to them. A crash leaves, at the point:
 //
-//	marked     everything; pruned/ names the entries, and nobody reads them any more
-//	removing   a part of the files, and no .dat that lists one that is gone; then blobs that no list of the others
-//	           has; then lists; and at last the entries, which tell what they are
+//	space made   on a full disk: the chains that go, without some data files; the next run removes the rest
+//	marked       everything; pruned/ names the entries, and nobody reads them any more
+//	removing     a part of the files, and no .dat that lists one that is gone; then blobs that no list of the
+//	             others has; then lists; and at last the entries, which tell what they are
 //
 // A full backup without an entry that outlives its .dat is not removed by the next run. Verify lists it.
 type removal struct {
@@ -192,17 +193,11 @@ func (r *removal) onlyTheirs(ctx context.Context) iter.Seq2[blob.Blob, error] {
 
 // run removes what find has found.
 func (r *removal) run(ctx context.Context) error {
-	err := r.mark(ctx)
-	if fault.MayBeFull(err) { // a name may need room for its directory; the hint only saves work
-		if err = r.place.Remove(ctx, layout.HintsDir+"/"+layout.OwnHint); err == nil {
-			err = r.mark(ctx)
-		}
-	}
-	if err != nil {
+	data, lists := r.files()
+	if err := r.markWithoutSpace(ctx, data); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "marked")
-	data, lists := r.files()
 	unlisted := r.repo.RemoveDatLines(ctx, r.place, data)
 	if unlisted != nil && !fault.MayBeFull(unlisted) {
 		return unlisted
@@ -321,6 +316,23 @@ func (r *removal) remove(ctx context.Context, jobs int, names []string) error {
 		crashpoint.At(ctx, "removing")
 	}
 	return ctx.Err()
+}
+
+// markWithoutSpace is mark for a disk that may be full. A mark needs space for its directory, and in an encrypted
+// target for its content. Until it fits, files give up theirs: a hint that only saves work, then the data that goes.
+func (r *removal) markWithoutSpace(ctx context.Context, data []string) error {
+	err := r.mark(ctx)
+	for _, file := range append([]string{layout.HintsDir + "/" + layout.OwnHint}, data...) {
+		if !fault.MayBeFull(err) {
+			break
+		}
+		if err := r.place.Remove(ctx, file); err != nil {
+			return err
+		}
+		crashpoint.At(ctx, "space made")
+		err = r.mark(ctx)
+	}
+	return err
 }
 
 // mark names the entries in pruned/.

@@ -93,3 +93,19 @@ func (r Record) Store(ctx context.Context, p backend.Place) error {
 	}
 	return backend.WriteFile(ctx, p, File, append(b, '\n'))
 }
+
+// StoreShortened is Store for a record from which holds were deleted. It needs no free space, because those holds may
+// have filled the disk: the old record then gives up its space. If a crash or another writer prevents the new record,
+// the next prune stores one.
+func (r Record) StoreShortened(ctx context.Context, p backend.Place) error {
+	if err := r.Store(ctx, p); !fault.MayBeFull(err) {
+		return err
+	}
+	if err := p.Remove(ctx, File); err != nil {
+		return err
+	}
+	if err := r.Store(ctx, p); !fault.MayBeFull(err) {
+		return err
+	}
+	return nil
+}

@@ -27,7 +27,7 @@ func (s Site) endHolds(ctx context.Context, copies []*Copy, isOfRetired func(hol
 		if len(record.Holds) == count {
 			continue
 		}
-		if err := record.Store(ctx, c.Place); err != nil {
+		if err := record.StoreShortened(ctx, c.Place); err != nil {
 			return err
 		}
 	}
