@@ -176,14 +176,13 @@ func (u *uploader) replacePatch(ctx context.Context, f *file) error {
 
 // has reports whether the target has a file with its content. other says what else has the name, nil for nothing.
 func (u *uploader) has(ctx context.Context, f *file) (ours bool, other, err error) {
-	there, err := u.route.target.Open(ctx, f.name)
+	err = streams.TryOpen(ctx, u.route.target, f.name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil, nil
 	}
 	if sealed, ok := errors.AsType[*backend.SealedError](err); ok {
 		err = u.checkSealed(ctx, f, sealed)
 	} else if err == nil {
-		there.Close()
 		err = f.check(ctx, u.route.target)
 	}
 	if errors.Is(err, fault.Corrupt) {

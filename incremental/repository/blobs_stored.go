@@ -51,7 +51,7 @@ func FindLackingBlobs(ctx context.Context, src backend.Source, tree *blob.Tree, 
 				if one.String() == src.String() {
 					return err
 				}
-				return opens(ctx, one, name) // its reader verifies it
+				return streams.TryOpen(ctx, one, name) // its reader verifies it
 			}
 			if k.State() != blob.Stored || !streams.ChooseIntact(ctx, src, name, isElsewhere) {
 				found.Add(k.ID)

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/timeout"
 )
 
@@ -68,7 +69,7 @@ func (r *Repository) dropForged(ctx context.Context, p *Past) error {
 	files, forged := make([]Increment, 0, len(r.files)), make(map[string]bool)
 	for _, inc := range r.files {
 		if !p.named[inc.File] {
-			switch err := opens(ctx, r.src, inc.File); {
+			switch err := streams.TryOpen(ctx, r.src, inc.File); {
 			case errors.Is(err, fault.Corrupt):
 				p.add(Problem{inc.File, err})
 				forged[inc.File] = true

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/repo/forks"
+	"zodbrepl/internal/streams"
 	"zodbrepl/internal/zodb/revisions"
 )
 
@@ -39,7 +40,7 @@ func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.
 		if found {
 			break
 		}
-		err := opens(ctx, p, journal.Name(of))
+		err := streams.TryOpen(ctx, p, journal.Name(of))
 		if err == nil {
 			opened = of
 		}

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 )
 
 // RefuseLater returns an error of fault.LaterFormat if the repository has an entry of a later format after the given
@@ -75,7 +76,7 @@ func refuseLaterJournal(ctx context.Context, src backend.Source, of history.Name
 
 // checkJournalHeader returns why the header of a journal cannot be read.
 func checkJournalHeader(ctx context.Context, src backend.Source, of history.Name) error {
-	f, err := src.Open(ctx, journal.Name(of))
+	f, err := streams.OpenBeginning(ctx, src, journal.Name(of), journal.HeaderBytes)
 	if err != nil {
 		return err
 	}

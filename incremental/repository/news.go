@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"io"
 	"io/fs"
 	"path"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/streams"
 )
 
 // A listing is the most expensive request to an object store, and most directories rarely change. So a bucket has one
@@ -70,6 +72,11 @@ func (a *announcing) List(ctx context.Context, dir string) ([]fs.DirEntry, error
 func (a *announcing) ListAtLeast(ctx context.Context, p dirlimit.Part) ([]fs.DirEntry, error) {
 	entries, err := dirlimit.ListAtLeast(ctx, a.Place, p)
 	return slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return p.Dir == "" && e.Name() == newsName }), err
+}
+
+// OpenBeginning implements streams.BeginningOpener.
+func (a *announcing) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
+	return streams.OpenBeginning(ctx, a.Place, name, bytes)
 }
 
 func (a *announcing) Create(ctx context.Context, name string, content []byte) error {

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
 )
@@ -167,7 +168,7 @@ func freeQuarantineName(ctx context.Context, src backend.Source, name string, is
 		if isListed(to) {
 			continue
 		}
-		if err := opens(ctx, src, to); errors.Is(err, fs.ErrNotExist) {
+		if err := streams.TryOpen(ctx, src, to); errors.Is(err, fs.ErrNotExist) {
 			return to, nil
 		} else if err != nil {
 			return "", err

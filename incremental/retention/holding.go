@@ -21,6 +21,7 @@ import (
 	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/roster"
+	"zodbrepl/internal/streams"
 )
 
 // holding gathers the facts from which package holds decides.
@@ -182,13 +183,11 @@ func (h *holding) has(ctx context.Context, file string) (bool, error) {
 	if h.repo.Has(file) {
 		return true, nil
 	}
-	f, err := h.repo.Source().Open(ctx, file)
+	err := streams.TryOpen(ctx, h.repo.Source(), file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
-	} else if err != nil {
-		return false, err
 	}
-	return true, f.Close()
+	return err == nil, err
 }
 
 // locateBlobs finds one chain for each blob: a retained one if there is any, or else the newest that lists it.

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/kernel"
@@ -152,10 +153,8 @@ func (p *prune) mayBeOfUse(ctx context.Context, o orphans, end int64, strange []
 		there := p.repo.Has(inc.File)
 		if !there {
 			lost[inc.Stamp] = true
-			f, err := p.repo.Source().Open(ctx, inc.File)
-			if err == nil {
-				f.Close() // the listing was not complete
-			} else if !errors.Is(err, fs.ErrNotExist) {
+			err := streams.TryOpen(ctx, p.repo.Source(), inc.File) // the listing may be incomplete
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return "", err
 			}
 			there = err == nil

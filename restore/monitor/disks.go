@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/kernel"
@@ -151,6 +153,17 @@ func (c Copy) sampleBlobs(ctx context.Context, hinted hints.BlobSample) []blob.I
 	return firstBlobs(ctx, c.place, newest)
 }
 
+// firstBlobWithin is more than the first gzip member of a blob list takes.
+const firstBlobWithin = 64 << 10
+
+// listBeginnings is a copy of whose blob lists only the first line is read.
+type listBeginnings struct{ backend.Source }
+
+// Open implements backend.Source.
+func (l listBeginnings) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return streams.OpenBeginning(ctx, l.Source, name, firstBlobWithin)
+}
+
 // firstBlobs returns the first blob of an increment and that of its full backup, if the repository has them.
 func firstBlobs(ctx context.Context, src backend.Source, newest history.Record) (sample []blob.ID) {
 	log, records := repository.ReadLog(src), []history.Record{newest}
@@ -162,7 +175,7 @@ func firstBlobs(ctx context.Context, src backend.Source, newest history.Record) 
 		if err != nil {
 			continue
 		}
-		for b, err := range repository.Blobs(ctx, src, inc) {
+		for b, err := range repository.Blobs(ctx, listBeginnings{src}, inc) {
 			if err == nil && b.State == blob.Stored {
 				sample = append(sample, b.ID)
 			}

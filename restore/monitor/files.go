@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/streams"
 )
 
 // findFiles makes it the problem of a copy if a data file of its newest chain is missing. An entry alone does not show
@@ -38,7 +39,7 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 		if _, isListed := slices.BinarySearchFunc(entries, file, byName); isListed {
 			continue
 		}
-		f, err := src.Open(ctx, file) // the listing may be older than the file
+		err := streams.TryOpen(ctx, src, file) // the listing may be older than the file
 		if errors.Is(err, fs.ErrNotExist) {
 			c.fail(fault.New(fault.Gap, "%s is missing from the newest chain", file).
 				Remedy("%s\nif no copy has the file, make a new full backup on the master: %s",
@@ -48,7 +49,6 @@ func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest h
 		if err != nil {
 			return err
 		}
-		f.Close()
 	}
 	if i, ok := slices.BinarySearchFunc(entries, full.Data.File, byName); ok && full.Data.Patch != nil {
 		return c.findBase(ctx, src, full, entries[i])

@@ -2,10 +2,12 @@ package monitor
 
 import (
 	"context"
+	"io"
 	"io/fs"
 	"sync"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/streams"
 )
 
 // listedOnce is a source of which each directory is listed once. A reading of the status has several questions about
@@ -39,6 +41,11 @@ func (s listedOnce) List(ctx context.Context, dir string) ([]fs.DirEntry, error)
 	entries, err := s.Source.List(ctx, dir)
 	s.lists.Store(dir, listing{entries, err})
 	return entries, err
+}
+
+// OpenBeginning implements streams.BeginningOpener.
+func (s listedOnce) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
+	return streams.OpenBeginning(ctx, s.Source, name, bytes)
 }
 
 // Abilities returns those of the source.

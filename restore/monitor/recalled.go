@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/streams"
 )
 
 // recalled is a bucket during one reading of the status. Requests cost money there, and check runs every minute. So it
@@ -121,6 +122,14 @@ func (r *recalled) Open(ctx context.Context, name string) (io.ReadCloser, error)
 		return nil, err
 	}
 	return io.NopCloser(bytes.NewReader(b)), nil
+}
+
+// OpenBeginning implements streams.BeginningOpener for the data files and blob lists, which no memo has.
+func (r *recalled) OpenBeginning(ctx context.Context, name string, n int64) (io.ReadCloser, error) {
+	if r.down != nil || path.Dir(name) != "." {
+		return r.Open(ctx, name)
+	}
+	return streams.OpenBeginning(ctx, r.whole, name, n)
 }
 
 // maxRecalled bounds the number of files in a memo.

@@ -67,7 +67,7 @@ var allowed = []struct{ from, to string }{
 		"internal/fault internal/repo/layers internal/sys/diskspace"},
 	{"internal/repo/keyinput", "incremental/backend incremental/history incremental/repository internal/fault " +
 		"internal/streams"},
-	{"internal/repo/layers", "incremental/backend internal/repo/dirlimit internal/sys/diskspace"},
+	{"internal/repo/layers", "incremental/backend internal/repo/dirlimit internal/streams internal/sys/diskspace"},
 	{"internal/repo/legacy", "filestorage incremental/backend incremental/blob incremental/history internal/fault " +
 		"internal/streams internal/sys/crashpoint internal/sys/nodename"},
 	{"internal/repo/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +

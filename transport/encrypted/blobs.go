@@ -147,7 +147,7 @@ func (p *place) checkBlob(ctx context.Context, name string, b blob.Blob) error {
 	if facts.Size != storedSize(b.Size) {
 		return p.corrupt(name, "has the wrong size")
 	}
-	f, err := p.open(ctx, name)
+	f, err := p.open(ctx, name, headerSize)
 	if err != nil {
 		return err
 	}

@@ -92,7 +92,7 @@ func (c *checksum) end(full string) (name string, content []byte) {
 
 // verifyFull reads a full backup without decrypting it. It must still have the header that the caller has examined.
 func (p *place) verifyFull(ctx context.Context, name string, examined binding) error {
-	f, err := p.open(ctx, name)
+	f, err := p.open(ctx, name, wholeFile)
 	if err != nil {
 		return err
 	}

@@ -94,7 +94,7 @@ func (p *place) verifyName(ctx context.Context, name, target string) error {
 	if in, _ := p.authentic.Load(name); in == target {
 		return nil
 	}
-	f, err := p.open(ctx, name)
+	f, err := p.open(ctx, name, headerSize)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 )
 
 // place does not embed the inner place: a method that is added to backend.Place must not pass plain text through.
@@ -137,10 +138,8 @@ func (p *place) absent(name string) error {
 
 // exists reports whether the inner place has a file.
 func (p *place) exists(ctx context.Context, name string) (bool, error) {
-	r, err := p.inner.Open(ctx, name)
-	if err == nil {
-		r.Close()
-	} else if errors.Is(err, fs.ErrNotExist) {
+	err := streams.TryOpen(ctx, p.inner, name)
+	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
 	return err == nil, err

@@ -115,7 +115,7 @@ func (u *upload) discardOther(ctx context.Context, header []byte) error {
 	if u.p.storesObjects() || u.isUnique {
 		return nil
 	}
-	r, err := u.p.inner.Open(ctx, u.name+durable.TempSuffix)
+	r, err := streams.OpenBeginning(ctx, u.p.inner, u.name+durable.TempSuffix, headerSize)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 )
 
 // storedFile is an open file of the inner place, after its header.
@@ -28,9 +29,18 @@ func (f *storedFile) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// readHeader opens a file. Its binding is zero unless the header is authentic.
-func (p *place) readHeader(ctx context.Context, name string) (*storedFile, error) {
-	r, err := p.inner.Open(ctx, name)
+// wholeFile, in place of a number of stored bytes, requests all of them.
+const wholeFile = -1
+
+// readHeader opens a file, and requests so many stored bytes. Its binding is zero unless the header is authentic.
+func (p *place) readHeader(ctx context.Context, name string, needed int64) (*storedFile, error) {
+	var r io.ReadCloser
+	var err error
+	if needed == wholeFile {
+		r, err = p.inner.Open(ctx, name)
+	} else {
+		r, err = streams.OpenBeginning(ctx, p.inner, name, needed)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +56,7 @@ func (p *place) readHeader(ctx context.Context, name string) (*storedFile, error
 
 // targetOf returns the target id of a file, or "" if it cannot be read or is not authentic.
 func (p *place) targetOf(ctx context.Context, name string) string {
-	f, err := p.readHeader(ctx, name)
+	f, err := p.readHeader(ctx, name, headerSize)
 	if err != nil {
 		return ""
 	}
@@ -54,12 +64,12 @@ func (p *place) targetOf(ctx context.Context, name string) string {
 	return f.target
 }
 
-// open opens a file that was written with this key, under this name, in this target.
-func (p *place) open(ctx context.Context, name string) (*storedFile, error) {
+// open opens a file that was written with this key, under this name, in this target. See readHeader for needed.
+func (p *place) open(ctx context.Context, name string, needed int64) (*storedFile, error) {
 	if isReserved(name) {
 		return nil, p.explainAbsence(ctx, p.absent(name))
 	}
-	f, err := p.readHeader(ctx, p.key.mask(name))
+	f, err := p.readHeader(ctx, p.key.mask(name), needed)
 	if err != nil {
 		return nil, p.explainAbsence(ctx, err)
 	}
@@ -86,7 +96,21 @@ func (p *place) corrupt(name, why string) error {
 func (p *place) foreign(name string) error { return p.corrupt(name, "belongs to another target") }
 
 func (p *place) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	f, err := p.open(ctx, name)
+	return p.openPlain(ctx, name, wholeFile)
+}
+
+// OpenBeginning implements streams.BeginningOpener. A chunk is authenticated as a whole.
+func (p *place) OpenBeginning(ctx context.Context, name string, plain int64) (io.ReadCloser, error) {
+	chunks := (plain + chunkSize - 1) / chunkSize
+	return p.openPlain(ctx, name, headerSize+nonceSize+chunks*(chunkSize+chunkOverhead))
+}
+
+// openPlain requests so many stored bytes, but only the header of a file that the key cannot decrypt.
+func (p *place) openPlain(ctx context.Context, name string, needed int64) (io.ReadCloser, error) {
+	if p.key.data == nil && !isMetadata(boundName(name)) {
+		needed = headerSize
+	}
+	f, err := p.open(ctx, name, needed)
 	if err != nil {
 		return nil, err
 	}

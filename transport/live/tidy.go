@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 )
 
 // tidy settles the journals that other runs have left in a place, before the one behind entry is written there.
@@ -21,8 +22,7 @@ func (m *master) tidy(ctx context.Context, p backend.Place, entry history.Name) 
 	}
 	isOverwritten := !Target{Place: p}.hasSegments()
 	if isOverwritten && !slices.Contains(all, entry) { // the listing may be incomplete
-		if f, err := p.Open(ctx, journal.Name(entry)); err == nil {
-			f.Close()
+		if err := streams.TryOpen(ctx, p, journal.Name(entry)); err == nil {
 			all = append(all, entry)
 		} else if !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -30,6 +30,16 @@ func (b *Bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	return d, nil
 }
 
+// OpenBeginning is Open, but requests the bytes after the first ones only if they are read.
+func (b *Bucket) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
+	crashpoint.Reading(ctx, b.String(), name)
+	d, err := b.downloadInTwo(ctx, name, bytes)
+	if err = b.mustHave(ctx, name, d, err); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
 // Tail implements backend.Place. It asks for one byte before at, so that one request tells the end of the file from a
 // file that is too short.
 func (b *Bucket) Tail(ctx context.Context, name string, at int64) ([]byte, error) {
@@ -76,9 +86,8 @@ func (b *Bucket) mustHave(ctx context.Context, name string, d *download, err err
 // stat returns a closed download, or nil if there is no such key. It sends a GET, since the answer to a HEAD has no
 // body that would tell a missing key from a missing bucket, or a denial from expired credentials.
 func (b *Bucket) stat(ctx context.Context, name string) (*download, error) {
-	d, err := b.download(ctx, name, 0, 1)
+	d, err := b.downloadInTwo(ctx, name, 0)
 	if d != nil {
-		_, _ = d.body.Read(make([]byte, 1)) // so that the connection is kept
 		d.Close()
 	}
 	return d, err
@@ -93,6 +102,9 @@ type download struct {
 	version *string // nil: the current one
 	body    io.ReadCloser
 	err     error // of all further reads
+
+	unread  []byte // the bytes before at that Read has not returned
+	hasRest bool   // a read at end requests the rest of the object
 
 	size      int64 // of the whole object
 	etag      string
@@ -127,6 +139,24 @@ func (b *Bucket) download(ctx context.Context, name string, at, end int64) (*dow
 		return nil, nil
 	}
 	return nil, err
+}
+
+// downloadInTwo reads the first bytes of an object at once, so that the connection is kept, and requests the rest only
+// if that is read. It returns nil if the store has no such key.
+func (b *Bucket) downloadInTwo(ctx context.Context, name string, first int64) (*download, error) {
+	d, err := b.download(ctx, name, 0, max(first, 1))
+	if d == nil {
+		return nil, err
+	}
+
+	beginning := make([]byte, d.end)
+	if _, err := io.ReadFull(d, beginning); err != nil {
+		d.Close()
+		return nil, err
+	}
+	d.unread = beginning
+	d.hasRest = d.end < d.size
+	return d, nil
 }
 
 // get sends every GET of an object, and leaves the body at d.at.
@@ -175,6 +205,18 @@ func seek(out *s3.GetObjectOutput, at int64) (size int64, err error) {
 }
 
 func (d *download) Read(p []byte) (int, error) {
+	if len(d.unread) > 0 {
+		n := copy(p, d.unread)
+		d.unread = d.unread[n:]
+		return n, nil
+	}
+	if d.hasRest {
+		d.hasRest = false
+		d.end = d.size
+		d.body.Close()
+		d.err = d.getRest()
+	}
+
 	for d.err == nil {
 		if d.at >= d.end {
 			return 0, io.EOF
@@ -194,15 +236,20 @@ func (d *download) Read(p []byte) (int, error) {
 func (d *download) resume(cause error) error {
 	d.body.Close()
 	f := newFailure(cause, aws.Credentials{}, "")
-	etag, size := d.etag, d.size
-	if etag == "" && d.ctx.Err() == nil { // nothing would show that the rest is of the same version
+	if d.etag == "" && d.ctx.Err() == nil { // nothing would show that the rest is of the same version
 		return d.explain(f)
 	}
 	if err := d.pause(d.ctx, f); err != nil {
 		return err
 	}
+	return d.getRest()
+}
+
+// getRest requests the bytes from at to end, of the same version.
+func (d *download) getRest() error {
+	etag, size := d.etag, d.size
 	err := d.get(true)
-	f = failureIn(err)
+	f := failureIn(err)
 	if f.is(noSuchKey, "InvalidRange") || f.status == http.StatusPreconditionFailed ||
 		d.etag != etag || d.size != size {
 		return fault.New(nil, "%s was replaced or removed during its download", backend.PathOf(d.bucket, d.name)).

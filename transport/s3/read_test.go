@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 	"zodbrepl/internal/testing/s3test"
 )
 
@@ -140,4 +141,15 @@ func TestBothDirectionsPassTheRateLimit(t *testing.T) {
 	require.NoError(t, err)
 	require.InDelta(t, b.out.Burst()-5000, b.out.Tokens(), 100)
 	require.InDelta(t, b.in.Burst()-5000, b.in.Tokens(), 100)
+}
+
+func TestTheRestOfAFileIsOfTheSameVersionAsItsBeginning(t *testing.T) {
+	s, b := begun(t)
+	s.Put("site/"+aFull, noise(1, 1000))
+	r, err := streams.OpenBeginning(t.Context(), b, aFull, 10)
+	require.NoError(t, err)
+	defer r.Close()
+	s.Put("site/"+aFull, noise(2, 1000))
+	_, err = io.ReadAll(r)
+	require.ErrorContains(t, err, "replaced or removed")
 }

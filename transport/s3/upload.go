@@ -199,11 +199,10 @@ func (u *upload) complete(ctx context.Context, exclusive bool) error {
 
 // compare downloads the object only if neither its size nor its ETag decides.
 func (u *upload) compare(ctx context.Context) (holding, error) {
-	d, err := u.bucket.download(ctx, u.name, 0, toEnd)
+	d, err := u.bucket.stat(ctx, u.name)
 	if d == nil {
 		return nothing, err
 	}
-	defer d.Close()
 	if d.size != u.size {
 		return other, nil
 	}
@@ -213,6 +212,14 @@ func (u *upload) compare(ctx context.Context) (holding, error) {
 	}
 	if strings.Trim(d.etag, `"`) == fmt.Sprintf("%x-%d", h.Sum(nil), len(u.parts)) {
 		return same, nil
+	}
+
+	if d, err = u.bucket.download(ctx, u.name, 0, toEnd); d == nil {
+		return nothing, err
+	}
+	defer d.Close()
+	if d.size != u.size {
+		return other, nil
 	}
 	for i, p := range u.parts {
 		h.Reset()

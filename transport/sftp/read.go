@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path"
 	"sync/atomic"
@@ -24,7 +25,12 @@ const window = 128
 // Open implements backend.Source. The reader requests bytes before Read needs them, and resumes behind the last
 // byte that it returned when the connection broke.
 func (t *Target) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	r := &remoteFile{t: t, name: name, ctx: ctx}
+	return t.OpenBeginning(ctx, name, math.MaxInt64)
+}
+
+// OpenBeginning is Open, but requests the bytes after the first ones only if they are read.
+func (t *Target) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
+	r := &remoteFile{t: t, name: name, ctx: ctx, wanted: bytes}
 	err := t.withSession(ctx, func(ctx context.Context, s *session) error { return r.open(ctx, s) })
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, notExist("open", t.url(name))
@@ -46,6 +52,8 @@ type remoteFile struct {
 	info  os.FileInfo
 	off   int64 // of the next byte that Read returns
 	ahead *readAhead
+
+	wanted int64 // no byte from here on is requested before Read needs it
 }
 
 // open opens the file, which must be the same file as before a broken connection.
@@ -59,7 +67,7 @@ func (r *remoteFile) open(ctx context.Context, s *session) error {
 		return fmt.Errorf("%s was replaced while it was read", r.t.url(r.name))
 	}
 	r.f, r.s, r.info = f, s, fi
-	r.ahead = newReadAhead(ctx, s, f, r.off, fi.Size())
+	r.ahead = newReadAhead(ctx, s, f, r.off, min(r.wanted, fi.Size()))
 	return nil
 }
 
@@ -92,6 +100,12 @@ func (r *remoteFile) Read(p []byte) (n int, err error) {
 	if r.off >= r.info.Size() {
 		return 0, io.EOF
 	}
+	if r.off >= r.wanted {
+		r.wanted = math.MaxInt64
+		r.ahead.stop()
+		r.ahead = newReadAhead(r.ctx, r.s, r.f, r.off, r.info.Size())
+	}
+
 	n, err = r.ahead.Read(p)
 	if isLineError(err) && n == 0 {
 		r.s.kill(err)

@@ -182,10 +182,7 @@ func (k Expected) compare(ctx context.Context, src backend.Source, e fs.DirEntry
 			fi.Size(), k.size).Remedy("%s", k.restore(src))
 		return backend.Damaged(src.String(), extent.Mark(err, extent.Of(extent.Size, name)))
 	case err == nil && layers.IsFrozen(fi):
-		f, err := src.Open(ctx, blob.Store.Path(k.OID, k.TID))
-		if err == nil {
-			f.Close()
-		} else if errors.Is(err, layers.ErrFrozen) {
+		if err := streams.TryOpen(ctx, src, blob.Store.Path(k.OID, k.TID)); errors.Is(err, layers.ErrFrozen) {
 			return err
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/health/heal"
 	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/streams"
 )
 
 // listed is a copy whose log and directory are listed once. Entries and blob lists are most of the requests, so it
@@ -112,6 +113,11 @@ func (l *listed) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 		}
 	}
 	return l.Source.Open(ctx, name)
+}
+
+// OpenBeginning implements streams.BeginningOpener.
+func (l *listed) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
+	return streams.OpenBeginning(ctx, l.Source, name, bytes)
 }
 
 // endsEpoch reports whether an entry is the last one before a promotion. Each log makes that entry itself.

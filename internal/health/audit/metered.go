@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/streams"
 )
 
 // What a bucket sends for a name in a listing, and for an answer without its body. SFTP sends less.
@@ -46,6 +47,16 @@ func (m metered) ListAtLeast(ctx context.Context, p dirlimit.Part) ([]fs.DirEntr
 func (m metered) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	m.bytes.Add(answerBytes)
 	f, err := m.Source.Open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return meteredFile{f, m.bytes}, nil
+}
+
+// OpenBeginning implements streams.BeginningOpener. The requested bytes count even if they are not read.
+func (m metered) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
+	m.bytes.Add(answerBytes + bytes)
+	f, err := streams.OpenBeginning(ctx, m.Source, name, bytes)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/streams"
 )
 
 // view is a repository as it would be with some files of another copy.
@@ -28,6 +29,14 @@ func (v *view) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 		return v.other.Open(ctx, name)
 	}
 	return v.Source.Open(ctx, name)
+}
+
+// OpenBeginning implements streams.BeginningOpener.
+func (v *view) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
+	if v.replaced[name] {
+		return v.other.Open(ctx, name)
+	}
+	return streams.OpenBeginning(ctx, v.Source, name, bytes)
 }
 
 // List adds the entries that would be restored.

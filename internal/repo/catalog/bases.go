@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/streams"
 	"zodbrepl/internal/zodb/patch"
 )
 
@@ -80,7 +81,7 @@ func (c *Catalog) Baseless() (chains []repository.Stamp) {
 
 // IsPatch reports whether a file begins as a patch does.
 func IsPatch(ctx context.Context, src backend.Source, file string) (bool, error) {
-	f, err := src.Open(ctx, file)
+	f, err := streams.OpenBeginning(ctx, src, file, int64(len(patch.Magic)))
 	if err != nil {
 		return false, err
 	}

@@ -119,13 +119,21 @@ func (u *Union) forget(other backend.Source, err error) {
 
 // Open implements backend.Source.
 func (u *Union) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	return u.sourceOf(name).Open(ctx, name)
+}
+
+// OpenBeginning implements streams.BeginningOpener.
+func (u *Union) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
+	return streams.OpenBeginning(ctx, u.sourceOf(name), name, bytes)
+}
+
+func (u *Union) sourceOf(name string) backend.Source {
 	u.mu.Lock()
-	src, ok := u.chosen[name]
-	u.mu.Unlock()
-	if !ok {
-		src = u.Place
+	defer u.mu.Unlock()
+	if src, ok := u.chosen[name]; ok {
+		return src
 	}
-	return src.Open(ctx, name)
+	return u.Place
 }
 
 // Abilities returns those of the repository: see backend.AbilitiesOf.

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 )
 
 // The log orders what has an entry. These rules place the files that have none: repozo has written them, or a run that
@@ -40,11 +41,7 @@ func (c *Catalog) addUnlisted(ctx context.Context) error {
 
 // isGone reports whether a file was removed since it was listed, as by a prune.
 func (c *Catalog) isGone(ctx context.Context, file string) bool {
-	stored, err := c.Repo.Source().Open(ctx, file)
-	if err == nil {
-		stored.Close()
-	}
-	return errors.Is(err, fs.ErrNotExist)
+	return errors.Is(streams.TryOpen(ctx, c.Repo.Source(), file), fs.ErrNotExist)
 }
 
 const afterPromotion = "no log entry lists this increment, and another host was promoted since"

@@ -4,11 +4,13 @@ package layers
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/repo/dirlimit"
+	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/diskspace"
 )
 
@@ -26,6 +28,11 @@ func (l layered) Abilities() backend.Abilities { return backend.AbilitiesOf(l.Pl
 // ListAtLeast implements dirlimit.PartLister.
 func (l layered) ListAtLeast(ctx context.Context, p dirlimit.Part) ([]fs.DirEntry, error) {
 	return dirlimit.ListAtLeast(ctx, l.Place, p)
+}
+
+// OpenBeginning implements streams.BeginningOpener.
+func (l layered) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
+	return streams.OpenBeginning(ctx, l.Place, name, bytes)
 }
 
 // Storage returns the layer that has the files as they are stored.

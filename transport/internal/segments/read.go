@@ -8,11 +8,13 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
+	"zodbrepl/internal/streams"
 )
 
 // atOnce is how many segments a reader fetches at once, if they are small.
@@ -37,6 +39,14 @@ func (p *place) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(b)), nil
 	}
 	return p.Place.Open(ctx, name)
+}
+
+// OpenBeginning implements streams.BeginningOpener. A segment is verified as a whole.
+func (p *place) OpenBeginning(ctx context.Context, name string, n int64) (io.ReadCloser, error) {
+	if strings.HasPrefix(name, journal.Dir+"/") {
+		return p.Open(ctx, name)
+	}
+	return streams.OpenBeginning(ctx, p.Place, name, n)
 }
 
 // first returns the first segment of a journal, or why the journal cannot be read. Its absence takes one request.
