@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -14,6 +15,7 @@ import (
 	"zodbrepl/incremental/internal/blobcopy"
 	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/internal/repo/continuity"
 )
 
@@ -113,10 +115,22 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 
 	done.header = cmp.Or(done.header, seen.header)
 	res, err := r.conclude(ctx, seen, done, err)
+	if err == nil && seen.mayInherit {
+		r.inheritDamage(ctx, res.Epoch)
+	}
 	if err == nil && res.Damage == nil {
 		hints.Backups.Succeeded(ctx, r.Repository, r.now, time.Since(started), res.Action != "none")
 	}
 	return res, err
+}
+
+// inheritDamage makes the damage that former masters have reported to the repository a finding about Data.fs. After a
+// failure it stays in the repository, and check reports it from there.
+func (r *run) inheritDamage(ctx context.Context, epoch int) {
+	if err := damagereport.Inherit(ctx, r.Repository, finding.Master{Epoch: epoch, Data: r.Data}); err != nil {
+		r.Log.Info("the record of a former master's damage stays in the repository", "repository", r.Repository,
+			"err", err)
+	}
 }
 
 // observation is what a run finds before it looks at the backed-up bytes.
@@ -125,6 +139,7 @@ type observation struct {
 	server filestorage.Server
 	tip    *tip
 	tidied
+	mayInherit bool // see inheritDamage
 }
 
 // observe opens Data.fs, finds the end of the log if this host may continue it, and completes what earlier runs have
@@ -139,6 +154,7 @@ func (r *run) observe(ctx context.Context) (seen observation, err error) {
 	if err := r.settle(ctx, seen.tip, seen.source); err != nil {
 		return seen, err
 	}
+	seen.mayInherit = slices.ContainsFunc(r.dir.Findings.All(), damagereport.IsForwarded)
 	// Findings about earlier masters are left out.
 	r.dir.Findings.For(finding.Master{Epoch: seen.tip.head.Epoch, Data: r.Node.Path})
 	if err := r.findServer(ctx, &seen, seen.tip.last); err != nil {

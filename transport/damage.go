@@ -113,7 +113,8 @@ func (d *damageReporter) collect(ctx context.Context, hint *hints.Hint, newest h
 	if !isDue && !state.hasNewChain {
 		return
 	}
-	isDamaged, err := damagereport.Collect(ctx, d.route.repo, d.route.target, d.id, newest.Epoch)
+	collected, err := damagereport.Collect(ctx, d.route.repo, d.route.target, d.id, newest.Epoch)
+	isDamaged := collected.AwaitsRepair
 	if isDamaged || err != nil {
 		hint.Undamaged = time.Time{}
 	} else if time.Since(hint.Undamaged).Abs() >= seenEvery {
@@ -128,4 +129,30 @@ func (d *damageReporter) collect(ctx context.Context, hint *hints.Hint, newest h
 		d.isForwarded = false
 		d.forward(ctx, hint, newest, state)
 	}
+	if len(collected.Former) > 0 {
+		err := d.passUp(ctx, hint, newest, state, collected.Former)
+		hint.WarnOf(d.route.logger, "inheriting damage", err, "cannot take over the record of a former master's "+
+			"damage, so it keeps expired backups in the target", "target", d.route.where)
+	}
+}
+
+// passUp moves the findings of former masters from the target to the repository. The target first gets them back as
+// findings of this epoch, which a later shipment can clear.
+func (d *damageReporter) passUp(ctx context.Context, hint *hints.Hint, newest history.Name, state targetState,
+	former []finding.Finding) error {
+	head, err := d.own.Read(ctx, newest)
+	if err != nil {
+		return err
+	}
+	if err := damagereport.PassUp(ctx, d.route.repo, head.Entry.Path, former); err != nil {
+		return err
+	}
+
+	d.isForwarded = false
+	hintfacts.SetForwardedDamage(hint, "")
+	d.forward(ctx, hint, newest, state)
+	if hintfacts.ForwardedDamage(*hint) == "" { // forward has logged the failure
+		return nil
+	}
+	return damagereport.Drop(ctx, d.route.target, former)
 }

@@ -150,8 +150,8 @@ func TestDamagePassesUpACascadeButNotRoundAChangeOfRoles(t *testing.T) {
 	_, err := damagereport.Collect(t.Context(), near, far, "far", 1)
 	require.NoError(t, err)
 	for epoch, want := range map[int]bool{1: true, 2: false} {
-		isDamaged, err := damagereport.Collect(t.Context(), backend.Dir(t.TempDir()), near, "near", epoch)
+		collected, err := damagereport.Collect(t.Context(), backend.Dir(t.TempDir()), near, "near", epoch)
 		require.NoError(t, err)
-		require.Equal(t, want, isDamaged)
+		require.Equal(t, want, collected.AwaitsRepair)
 	}
 }

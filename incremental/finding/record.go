@@ -78,7 +78,7 @@ func namesOf(data string) []string {
 func (r *Record) For(m Master) {
 	host, _ := nodename.Get()
 	r.master = m
-	r.files = slices.DeleteFunc(r.files, func(f file) bool {
+	r.files = slices.DeleteFunc(slices.Clone(r.files), func(f file) bool { // a copy of the record keeps all
 		isThisNode := f.Host == host && f.Data == m.Data && m.Data != ""
 		return m.Epoch != 0 && f.Epoch != 0 && f.Epoch != m.Epoch && !isThisNode
 	})

@@ -9,6 +9,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/internal/health/triage"
 	"zodbrepl/restore/node"
 )
@@ -40,6 +41,9 @@ func (a *assessment) assessRecords() {
 			kind := triage.NoSpace.Early().With(fault.NextStep(f.Err()))
 			a.Add(kind, f.Repository, "%s", f.Problem).Cause = "put off"
 			continue
+		case damagereport.IsForwarded(f.Finding):
+			a.assessInherited(f)
+			continue
 		case f.Kind == finding.DamagedData && i > 0 && a.Findings[i-1].Kind == f.Kind:
 			continue // a deeper examination has found the first damage
 		case f.Kind == finding.LostTransactions && a.Condition.Name == node.ConditionDiverged,
@@ -58,6 +62,22 @@ func (a *assessment) assessRecords() {
 		}
 		a.Add(triage.Recorded(string(f.Kind)).With(a.stepFor(f)), about, "%s", text).Cause = f.Problem
 	}
+}
+
+// assessInherited adds the damage of a former master, unless an examination has found the same kind in this Data.fs.
+// Until then it is only suspected.
+func (a *assessment) assessInherited(f RecordedFinding) {
+	if a.recorded(f.Kind).Depth > f.Depth {
+		return
+	}
+
+	kind := triage.Recorded(string(f.Kind))
+	step := fault.Stepf("examine its objects; until then, the older backups are kept: %s", kind.Clears[f.Depth])
+	if f.Repository != "" { // check-fs clears only the findings beside Data.fs
+		step = fault.Stepf("%s\nif that finds no damage: %s", step, fault.Run("retire", string(f.Kind), "--discard"))
+	}
+	step = triage.Fill(step, map[string]string{triage.Data: cmp.Or(a.Data, f.Subject)})
+	a.Add(kind.Early().With(step), "", "%s", f.Problem).Cause = f.Problem
 }
 
 // assessUnfinished adds an examination that has ended without a result. Its cause may have passed, so the step is to

@@ -41,6 +41,11 @@ func (s *Status) readRecords(ctx context.Context, c *Copy, p Place, isOwn bool) 
 	if p.Local != "" {
 		record.Include(hints.Findings(ctx, backend.Dir(p.Local))...)
 	}
+	if isOwn && s.Data != "" { // no backup has moved them to Data.fs yet, or its account may not write there
+		for _, f := range damagereport.Unclaimed(record, s.Epoch) {
+			s.Findings = append(s.Findings, RecordedFinding{damagereport.Inherited(f, s.Data), p.Source.String()})
+		}
+	}
 	record.For(s.master())
 	s.addFindings(record, p.Source.String(), func(f finding.Finding) bool {
 		return isOwn && !damagereport.IsForwarded(f) || !f.Kind.IsOfNode()

@@ -67,6 +67,11 @@ func recorded(ctx context.Context, repo backend.Source, master finding.Master,
 		record.Include(hints.Findings(ctx, dir)...)
 	}
 	all := slices.DeleteFunc(record.All(), func(f finding.Finding) bool { return !isInherited(f.Kind) })
+	for _, f := range forwardedUpTo(record, master.Epoch-1) {
+		if !slices.Contains(all, f) {
+			all = append(all, f)
+		}
+	}
 	record.For(master)
 	reported, err := readReports(ctx, repo, tidy)
 	all = slices.Concat(all, record.All(), reported)

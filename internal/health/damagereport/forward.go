@@ -17,7 +17,8 @@ import (
 // finding has one of these kinds and the depth finding.Recent, at which no examination records them.
 var forwardedKinds = []finding.Kind{finding.DamagedObjects, finding.DanglingReferences}
 
-// IsForwarded reports whether a finding only stands for one on another host, which reports it.
+// IsForwarded reports whether a finding only stands for one on another host. That host reports it, unless it is a
+// former master: see Inherit.
 func IsForwarded(f finding.Finding) bool {
 	return f.Depth == finding.Recent && slices.Contains(forwardedKinds, f.Kind)
 }
@@ -58,8 +59,8 @@ func Forward(ctx context.Context, target backend.Place, of finding.Master, found
 		if last := LastFound(found); !last.IsZero() {
 			when = " at " + last.UTC().Format(time.RFC3339)
 		}
-		problem := fault.New(nil, "the master of epoch %d has recorded damage%s: see zodbrepl status there; after a "+
-			"failover and the repair, retire the finding %s in each repository", of.Epoch, when, summary)
+		problem := fault.New(nil, "the master of epoch %d has recorded damage%s: see zodbrepl status on "+
+			"the master", of.Epoch, when)
 		if err := record.Add(ctx, finding.New(summary, finding.Recent, of.Data, problem)); err != nil {
 			return err
 		}

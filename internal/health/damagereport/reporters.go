@@ -56,9 +56,15 @@ func DropTarget(ctx context.Context, repo backend.Dir, id string) error {
 	return report{}.store(ctx, repo, nameOfTarget(id))
 }
 
-// Collect stores in a repository what one of its targets knows of damage, and reports whether that awaits a repair.
-// id names the target in a file name, and epoch is that of the shipment. The report on an unreachable target stays.
-func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id string, epoch int) (bool, error) {
+// Collected is what Collect has found in a target.
+type Collected struct {
+	AwaitsRepair bool
+	Former       []finding.Finding // that former masters have forwarded; they are not in the report
+}
+
+// Collect stores in a repository what one of its targets knows of damage. id names the target in a file name, and
+// epoch is that of the shipment. The report on an unreachable target stays.
+func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id string, epoch int) (Collected, error) {
 	found, unread := recorded(ctx, target, finding.Master{Epoch: epoch}, nil)
 	name := nameOfTarget(id)
 	if _, err := readReport(ctx, repo, name); unread == nil && !errors.Is(err, fs.ErrNotExist) {
@@ -71,8 +77,11 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 		}
 	}
 	if ctx.Err() != nil || errors.Is(unread, fault.Unreachable) {
-		return false, errors.Join(unread, ctx.Err())
+		return Collected{}, errors.Join(unread, ctx.Err())
 	}
+	former := slices.DeleteFunc(slices.Clone(found), func(f finding.Finding) bool {
+		return !IsForwarded(f) || f.Epoch == 0 || f.Epoch >= epoch
+	})
 	found = withoutEchoes(found, epoch)
 	if unread != nil { // it has no time, so it may need any chain
 		found = append(found, finding.Finding{Kind: damagedTarget})
@@ -82,7 +91,7 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 	r.Epoch = epoch
 	r.Renewed = today()
 	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
-	return awaitsRepair, errors.Join(unread, r.store(ctx, repo, name))
+	return Collected{awaitsRepair, former}, errors.Join(unread, r.store(ctx, repo, name))
 }
 
 func nameOfTarget(id string) string { return path.Join(findingsDir, "target-"+id+reportExt) }

@@ -24,17 +24,17 @@ func TestATargetIsReportedUntilItIsSeenRepaired(t *testing.T) {
 	target := backend.Dir(t.TempDir())
 	record := finding.Open(t.Context(), "", target)
 	addFinding(t, record, finding.DamagedRepository)
-	retains, err := Collect(t.Context(), repo, target, "id", 1)
+	collected, err := Collect(t.Context(), repo, target, "id", 1)
 	require.NoError(t, err)
-	require.True(t, retains)
+	require.True(t, collected.AwaitsRepair)
 
 	require.NoError(t, record.Clear(t.Context(), finding.DamagedRepository, finding.Broad))
 	_, err = Collect(t.Context(), repo, unreachable{target}, "id", 1)
 	require.ErrorIs(t, err, fault.Unreachable)
 	require.Equal(t, kinds{damagedTarget}, kindsIn(t, Site{Repository: repo}))
 
-	retains, err = Collect(t.Context(), repo, target, "id", 1)
+	collected, err = Collect(t.Context(), repo, target, "id", 1)
 	require.NoError(t, err)
-	require.False(t, retains)
+	require.False(t, collected.AwaitsRepair)
 	require.Empty(t, kindsIn(t, Site{Repository: repo}))
 }
