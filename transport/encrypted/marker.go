@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 )
 
 // Format is that of the marker, and so of everything in an encrypted target.
@@ -164,7 +165,7 @@ func (p *place) guard(ctx context.Context) error {
 	if p.storesObjects() {
 		return nil
 	}
-	if there, err := p.exists(ctx, hintsGuard); there || err != nil {
+	if err := streams.TryOpen(ctx, p.inner, hintsGuard); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for _, name := range []string{logGuard, fenceGuard, hintsGuard} {

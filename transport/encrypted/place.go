@@ -12,7 +12,6 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/streams"
 )
 
 // place does not embed the inner place: a method that is added to backend.Place must not pass plain text through.
@@ -134,13 +133,4 @@ func (p *place) Facts(ctx context.Context, name string) (backend.Facts, error) {
 
 func (p *place) absent(name string) error {
 	return &fs.PathError{Op: "open", Path: backend.PathOf(p, name), Err: fs.ErrNotExist}
-}
-
-// exists reports whether the inner place has a file.
-func (p *place) exists(ctx context.Context, name string) (bool, error) {
-	err := streams.TryOpen(ctx, p.inner, name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	return err == nil, err
 }

@@ -29,7 +29,7 @@ func (f *storedFile) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// wholeFile, in place of a number of stored bytes, requests all of them.
+// wholeFile, in place of a number of bytes, requests all of them.
 const wholeFile = -1
 
 // readHeader opens a file, and requests so many stored bytes. Its binding is zero unless the header is authentic.
@@ -96,20 +96,20 @@ func (p *place) corrupt(name, why string) error {
 func (p *place) foreign(name string) error { return p.corrupt(name, "belongs to another target") }
 
 func (p *place) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	return p.openPlain(ctx, name, wholeFile)
+	return p.OpenBeginning(ctx, name, wholeFile)
 }
 
-// OpenBeginning implements streams.BeginningOpener. A chunk is authenticated as a whole.
+// OpenBeginning implements streams.BeginningOpener. It requests only the header of a file that the key cannot decrypt.
 func (p *place) OpenBeginning(ctx context.Context, name string, plain int64) (io.ReadCloser, error) {
-	chunks := (plain + chunkSize - 1) / chunkSize
-	return p.openPlain(ctx, name, headerSize+nonceSize+chunks*(chunkSize+chunkOverhead))
-}
-
-// openPlain requests so many stored bytes, but only the header of a file that the key cannot decrypt.
-func (p *place) openPlain(ctx context.Context, name string, needed int64) (io.ReadCloser, error) {
-	if p.key.data == nil && !isMetadata(boundName(name)) {
+	needed := plain
+	switch {
+	case p.key.data == nil && !isMetadata(boundName(name)):
 		needed = headerSize
+	case plain != wholeFile: // a chunk is authenticated as a whole
+		chunks := (plain + chunkSize - 1) / chunkSize
+		needed = headerSize + nonceSize + chunks*(chunkSize+chunkOverhead)
 	}
+
 	f, err := p.open(ctx, name, needed)
 	if err != nil {
 		return nil, err

@@ -66,16 +66,12 @@ func (b *Bucket) ListAtLeast(ctx context.Context, part dirlimit.Part) ([]fs.DirE
 }
 
 func (b *Bucket) hasLog(ctx context.Context) (has bool, err error) {
-	err = b.list(ctx, logDir, func(e *entry) bool { has = !e.dir; return !has })
+	err = b.listPart(ctx, dirlimit.Part{Dir: logDir}, func(e *entry) bool { has = !e.dir; return !has })
 	return has, err
 }
 
-// list yields the entries of a directory until yield returns false.
-func (b *Bucket) list(ctx context.Context, dir string, yield func(*entry) bool) error {
-	return b.listPart(ctx, dirlimit.Part{Dir: dir}, yield)
-}
-
-// listPart sends every listing of objects. It may also yield entries outside the part.
+// listPart sends every listing of objects, and yields the entries until yield returns false. Some may be outside the
+// part.
 func (b *Bucket) listPart(ctx context.Context, part dirlimit.Part, yield func(*entry) bool) error {
 	dir := part.Dir
 	if b.isPast() {

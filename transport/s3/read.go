@@ -33,8 +33,12 @@ func (b *Bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 // OpenBeginning is Open, but requests the bytes after the first ones only if they are read.
 func (b *Bucket) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
 	crashpoint.Reading(ctx, b.String(), name)
-	d, err := b.downloadInTwo(ctx, name, bytes)
+	d, err := b.download(ctx, name, 0, max(bytes, 1))
 	if err = b.mustHave(ctx, name, d, err); err != nil {
+		return nil, err
+	}
+	if err := d.keepBeginning(); err != nil {
+		d.Close()
 		return nil, err
 	}
 	return d, nil
@@ -86,8 +90,9 @@ func (b *Bucket) mustHave(ctx context.Context, name string, d *download, err err
 // stat returns a closed download, or nil if there is no such key. It sends a GET, since the answer to a HEAD has no
 // body that would tell a missing key from a missing bucket, or a denial from expired credentials.
 func (b *Bucket) stat(ctx context.Context, name string) (*download, error) {
-	d, err := b.downloadInTwo(ctx, name, 0)
+	d, err := b.download(ctx, name, 0, 1)
 	if d != nil {
+		_, _ = d.body.Read(make([]byte, 1)) // so that the connection is kept
 		d.Close()
 	}
 	return d, err
@@ -141,22 +146,16 @@ func (b *Bucket) download(ctx context.Context, name string, at, end int64) (*dow
 	return nil, err
 }
 
-// downloadInTwo reads the first bytes of an object at once, so that the connection is kept, and requests the rest only
-// if that is read. It returns nil if the store has no such key.
-func (b *Bucket) downloadInTwo(ctx context.Context, name string, first int64) (*download, error) {
-	d, err := b.download(ctx, name, 0, max(first, 1))
-	if d == nil {
-		return nil, err
-	}
-
+// keepBeginning reads a range that begins the object at once, so that the connection is kept. Read then continues
+// beyond the range.
+func (d *download) keepBeginning() error {
 	beginning := make([]byte, d.end)
 	if _, err := io.ReadFull(d, beginning); err != nil {
-		d.Close()
-		return nil, err
+		return err
 	}
 	d.unread = beginning
 	d.hasRest = d.end < d.size
-	return d, nil
+	return nil
 }
 
 // get sends every GET of an object, and leaves the body at d.at.

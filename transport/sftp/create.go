@@ -154,12 +154,12 @@ func (n *newFile) settle(ctx context.Context, s *session, refused error) error {
 	if gone || errors.Is(refused, fs.ErrNotExist) {
 		return errAgain
 	}
-	return n.t.withoutLinks(s, refused)
+	return s.withoutLinks(n.t, refused)
 }
 
 // withoutLinks returns the error for a name that a server refused although its directory can be written: the file
 // system there may have no hard links.
-func (t *Target) withoutLinks(s *session, refused error) error {
+func (s *session) withoutLinks(t *Target, refused error) error {
 	var status *sftp.StatusError
 	unsupported := errors.As(refused, &status) && status.FxCode() == sftp.ErrSSHFxOpUnsupported
 	if s.hardlink && (unsupported || errors.Is(refused, fs.ErrPermission)) {

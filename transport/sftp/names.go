@@ -67,7 +67,7 @@ func (t *Target) give(ctx context.Context, s *session, name, to string) (left bo
 	_, writable := t.puts.Load(name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && writable:
-		return false, t.withoutLinks(s, refused)
+		return false, s.withoutLinks(t, refused)
 	case errors.Is(err, fs.ErrNotExist):
 		return false, refused
 	case err != nil:
