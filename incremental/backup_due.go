@@ -180,10 +180,10 @@ func (r *run) mustHaveRoom(with codec.Codec) error {
 	if err != nil || with == (codec.None{}) {
 		return err
 	}
-	free, needed := disk.Free, r.dir.Hint.Chain.Bytes+r.dir.Hint.Chain.Deltas
-	if free > needed {
+	needed := r.dir.Hint.Chain.Bytes + r.dir.Hint.Chain.Deltas
+	if !disk.Lacks(needed + 1) {
 		return nil
 	}
-	return fault.New(nil, "%s has %d bytes free, and the full backup needs about %d", r.Repository, free, needed).
-		Remedy("%s", fault.FreeSpace(r.Repository))
+	return fault.New(nil, "%s has %d bytes free, and the full backup needs about %d", r.Repository, disk.Free,
+		needed).Remedy("%s", fault.FreeSpace(r.Repository))
 }

@@ -246,10 +246,13 @@ func printRejoin(w io.Writer, r rejoin.Result, lost lostWork) {
 		if r.Saved == "" && r.Common.LastTID == 0 {
 			why = "it is missing or empty"
 		}
+		free := "the free space is not known"
+		if r.Free >= 0 {
+			free = units.Bytes(r.Free) + " are free"
+		}
 		plain.Fprintf(w, "no increment ends within Data.fs (%s): "+
-			"watch rebuilds Data.fs from the full backup, which needs %s; %s are free\n", why,
-			units.Bytes(r.Needed), units.Bytes(r.Free))
-		if r.Needed > r.Free {
+			"watch rebuilds Data.fs from the full backup, which needs %s; %s\n", why, units.Bytes(r.Needed), free)
+		if r.Free >= 0 && r.Needed > r.Free {
 			fmt.Fprintln(w, "NOT ENOUGH FREE SPACE: free some space first")
 		}
 	}

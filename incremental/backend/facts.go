@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"math"
 	"os"
 	"regexp"
 	"sync"
@@ -30,7 +29,7 @@ type Facts struct {
 
 // Facts implements Place.
 func (d Dir) Facts(_ context.Context, name string) (Facts, error) {
-	f := Facts{Free: math.MaxInt64, Files: -1}
+	f := Facts{Free: -1, Files: -1}
 	for _, dir := range []string{"", "blobs"} { // which may be on a disk of their own
 		disk, err := diskspace.At(d.Path(dir))
 		if dir != "" && errors.Is(err, fs.ErrNotExist) {
@@ -39,7 +38,9 @@ func (d Dir) Facts(_ context.Context, name string) (Facts, error) {
 		if err != nil {
 			return Facts{}, d.explain(err)
 		}
-		f.Free = min(f.Free, disk.Free)
+		if f.Free < 0 || disk.Lacks(f.Free) {
+			f.Free = disk.Free
+		}
 		if disk.Files >= 0 && (f.Files < 0 || disk.Files < f.Files) {
 			f.Files = disk.Files
 		}

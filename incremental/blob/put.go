@@ -258,7 +258,7 @@ func (p *put) hasRoom() error {
 	if p.Free == 0 {
 		return nil
 	}
-	if disk, err := diskspace.At(p.temp.Name()); err != nil || disk.Free >= p.Free {
+	if disk, err := diskspace.At(p.temp.Name()); err != nil || !disk.Lacks(p.Free) {
 		return nil
 	}
 	return fmt.Errorf("free space is below the %d MiB that are reserved for other files: %w", p.Free>>20,

@@ -188,8 +188,8 @@ func (a *assessment) assessProofs() {
 				sinceOrYet(*proven))
 		}
 	}
-	isLocal := own.Free != nil // so this host remembers its verifications
-	if isLocal && !a.awaitsFirstProof(own, own.Verified, a.limits.Verified) {
+	// This host remembers the verifications of a local directory.
+	if own.isLocal() && !a.awaitsFirstProof(own, own.Verified, a.limits.Verified) {
 		a.assessProof(triage.VerifyDue, own.Where, verifyLabel, own.Verified, a.limits.Verified,
 			own.Where+" was not verified")
 	}

@@ -36,7 +36,7 @@ type Copy struct {
 	Missing int64           `json:"missing_transaction_count"` // that only Data.fs has
 	Bytes   int64           `json:"missing_bytes"`             // theirs in Data.fs
 	Since   time.Time       `json:"missing_since,omitzero"`    // when the first of them was committed
-	Free    *int64          `json:"free_bytes,omitempty"`      // on the fuller disk of a local directory
+	Free    *int64          `json:"free_bytes,omitempty"`      // on the fuller disk of a local directory, if known
 	// Inodes is the number of files that can still be created there. Absent: there is no limit, or it is not known.
 	Inodes *int64 `json:"free_inode_count,omitempty"`
 	// Full is the stored size of the newest full. The next one takes about as much.
@@ -81,6 +81,7 @@ type Copy struct {
 	names     int                 // in its directory; 0: it was not listed
 	isPacked  bool                // a pack has passed the first missing transaction, and may have removed earlier ones
 	earliest  time.Time           // at which those were committed; zero: a log has them, or there are none
+	hasNoSize bool                // it is a local directory whose file system reports no size
 	hasDamage bool                // its newest full backup was made of a damaged Data.fs
 	apart     bool                // it has a transaction that Data.fs lacks, and no pack explains it
 	lost      filestorage.TID     // its last transaction, if Data.fs was rolled back to before that

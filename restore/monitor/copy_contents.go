@@ -33,6 +33,9 @@ func (s *Status) measure(ctx context.Context, c *Copy, p Place, head history.Ref
 	return s.growth.forecast(ctx, c, p)
 }
 
+// isLocal reports whether a copy was read as a directory of this host.
+func (c Copy) isLocal() bool { return c.Free != nil || c.hasNoSize }
+
 // measure finds what a repository has up to an entry, which is zero without a log, and what room there is.
 func (c *Copy) measure(ctx context.Context, p Place, head history.Ref) error {
 	if p.Local != "" {
@@ -40,7 +43,11 @@ func (c *Copy) measure(ctx context.Context, p Place, head history.Ref) error {
 		if err != nil {
 			return err
 		}
-		if c.Free = &facts.Free; facts.Files >= 0 {
+		c.hasNoSize = facts.Free < 0
+		if !c.hasNoSize {
+			c.Free = &facts.Free
+		}
+		if facts.Files >= 0 {
 			c.Inodes = &facts.Files
 		}
 		c.Verified = hints.ReadVerified(ctx, backend.Dir(p.Local)).Since

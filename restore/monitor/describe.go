@@ -71,7 +71,7 @@ func (s Status) describeApplied(repo Copy, now time.Time) string {
 
 // Space says how large a local repository is, how much free space its disk has, and for how long that is enough.
 func (c Copy) Space(now time.Time) string {
-	if c.Free == nil {
+	if !c.isLocal() {
 		return ""
 	}
 	text := ""
@@ -80,6 +80,9 @@ func (c Copy) Space(now time.Time) string {
 	}
 	if c.Daily != nil && *c.Daily > 0 {
 		text += fmt.Sprintf("grows by %s a day, ", units.Bytes(*c.Daily))
+	}
+	if c.Free == nil {
+		return text + "free space not known"
 	}
 	text += units.Bytes(*c.Free) + " free"
 	if !c.FullAt.IsZero() {

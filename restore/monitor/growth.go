@@ -81,7 +81,7 @@ func (g *growth) forecast(ctx context.Context, c *Copy, p Place) error {
 	}
 	if daily, known := g.daily(now); known {
 		c.Daily = &daily
-		if !repository.PrunedSince(backend.Dir(p.Local), g.since) {
+		if c.Free != nil && !repository.PrunedSince(backend.Dir(p.Local), g.since) {
 			c.FullAt = g.fullAt(*c.Free, now)
 		}
 	}

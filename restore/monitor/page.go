@@ -159,10 +159,13 @@ func masterFacts(s Status, at func(time.Time) page.Moment) []page.Fact {
 	if own.Unknown {
 		return []page.Fact{safe}
 	}
-	if own.Free == nil {
+	if !own.isLocal() {
 		return []page.Fact{safe, room}
 	}
-	room.Value, room.Detail = units.Bytes(*own.Free), ""
+	room.Detail = ""
+	if own.Free != nil {
+		room.Value = units.Bytes(*own.Free)
+	}
 	if !own.FullAt.IsZero() {
 		room.Detail = "disk full " + at(own.FullAt).Ago()
 	} else if own.Full > 0 {

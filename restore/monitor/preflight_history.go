@@ -202,7 +202,7 @@ func (p *preflight) checkRoom(ctx context.Context, v *triage.List, log *history.
 	facts, err := backend.Dir(filepath.Dir(p.Data)).Facts(ctx, ".")
 	if err != nil {
 		fail(v, err)
-	} else if facts.Free < newest.Data.Position {
+	} else if facts.Free >= 0 && facts.Free < newest.Data.Position {
 		free, full := units.CompareBytes(facts.Free, newest.Data.Position)
 		v.Note(Critical, "free some space on that disk",
 			"the disk of %s has %s free, but a full backup needs %s", p.Data, free, full)

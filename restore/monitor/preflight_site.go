@@ -98,7 +98,7 @@ func (p *preflight) checkFree(v *triage.List, place backend.Place, facts backend
 		v.Add(triage.NoInodes, where, noInodes, where, fewInodes)
 	}
 	switch {
-	case facts.Free < 0: // the server does not tell
+	case facts.Free < 0: // the server or the file system does not report it
 	case facts.Free < p.Free:
 		v.Add(triage.NoSpace, where, "%s: %s are free", place, units.Bytes(facts.Free))
 	case facts.Free < need:

@@ -80,6 +80,7 @@ type Result struct {
 	// Again counts the common bytes behind that, which come again with the next increment.
 	Again int64 `json:"repeated_bytes"`
 	// Needed and Free are bytes of disk space: for what is saved and what watch builds, and what there is.
+	// Free is -1 if the file system reports no size.
 	Needed int64 `json:"needed_bytes"`
 	Free   int64 `json:"free_bytes"`
 	// Next is the command that continues; "" with DryRun.

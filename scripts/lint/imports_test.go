@@ -79,9 +79,10 @@ var allowed = []struct{ from, to string }{
 	{"internal/streams/lanes", "internal/streams"},
 	{"internal/sys/durable", "internal/fault internal/streams internal/sys/diskspace internal/sys/kernel " +
 		"internal/text/units"},
+	{"internal/sys/kernel", "internal/sys/diskspace"},
 	{"internal/sys/lockfile", "incremental/history internal/sys/clock internal/sys/durable internal/sys/kernel " +
 		"internal/sys/nodename internal/sys/timeout internal/text/plain"},
-	{"internal/sys/lowimpact", "internal/sys/kernel"},
+	{"internal/sys/lowimpact", "internal/sys/diskspace internal/sys/kernel"},
 	{"internal/sys/netfs", "internal/fault internal/sys/durable internal/sys/kernel"},
 	{"internal/sys/timeout", "internal/fault"},
 	{"internal/testing/readtest", "incremental/backend internal/fault"},

@@ -113,3 +113,15 @@ func TestFactsInAHintAreReadThroughAccessors(t *testing.T) {
 		}
 	})
 }
+
+// The unit of the counts differs between file systems, and some report no size.
+func TestOnlyDiskspaceReadsFreeSpace(t *testing.T) {
+	names := strings.Fields("Statfs Fstatfs Statvfs Fstatvfs Getfsstat Bsize Frsize Bavail Bfree TotalSpace")
+	productNodes(t, func(at token.Position, s *ast.SelectorExpr) {
+		file := strings.TrimPrefix(at.Filename, "../../")
+		isExempt := strings.HasPrefix(file, "internal/sys/diskspace/") || strings.HasPrefix(file, "scripts/")
+		if slices.Contains(names, s.Sel.Name) && !isExempt {
+			t.Errorf("%s: use internal/sys/diskspace instead of %s", at, s.Sel.Name)
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/pkg/sftp"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/transport/ssh"
 )
@@ -74,24 +75,21 @@ func (t *Target) explainFailure(ctx context.Context, cause error) error {
 	e := fault.New(nil, "%s", t).Because(cause)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.options.Timing.Handshake)
 	defer cancel()
-	var v *sftp.StatVFS
-	s, err := t.session(ctx)
-	if err == nil {
-		v, err = s.disk(ctx, t.remote.Path)
+	disk := diskspace.Unknown()
+	if s, err := t.session(ctx); err == nil {
+		disk, _ = s.disk(ctx, t.remote.Path) // it stays unknown
 	}
-	if err != nil {
+	switch {
+	case disk.IsReadOnly:
+		return fault.New(nil, "target %s cannot be written: its file system is mounted read-only", t).Because(cause).
+			Remedy("mount that file system read-write on the server")
+	case disk.Lacks(16*packet) || disk.Files == 0:
+		return fault.New(nil, "target %s is full", t).Because(cause).Keeping(putResumes).
+			Remedy("%s", fault.FreeSpace(t))
+	case !disk.IsKnown():
 		return e.Remedy("the server gives no reason; check whether the disk there is full, a quota used up, or the "+
 			"mount read-only%s", fault.OrPrune(t))
 	}
-	const readOnly = 1
-	switch {
-	case v.Flag&readOnly != 0:
-		return fault.New(nil, "target %s cannot be written: its file system is mounted read-only", t).Because(cause).
-			Remedy("mount that file system read-write on the server")
-	case v.Bavail*v.Frsize < 16*packet || v.Files > 0 && v.Favail == 0:
-		return fault.New(nil, "target %s is full", t).Because(cause).Keeping(putResumes).
-			Remedy("%s", fault.FreeSpace(t))
-	}
 	return e.Remedy("the disk there has %s free; check the quota and the log of the server%s",
-		units.Bytes(int64(v.Bavail*v.Frsize)), fault.OrPrune(t))
+		units.Bytes(disk.Free), fault.OrPrune(t))
 }

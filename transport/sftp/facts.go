@@ -22,8 +22,7 @@ func (t *Target) Facts(ctx context.Context, name string) (f backend.Facts, err e
 		if err != nil {
 			return err
 		}
-		f = backend.Facts{Written: file.ModTime(), Size: file.Size(), Apart: groupOf(file) != groupOf(dir),
-			Free: -1, Files: -1}
+		f = backend.Facts{Written: file.ModTime(), Size: file.Size(), Apart: groupOf(file) != groupOf(dir)}
 		for _, e := range []struct {
 			name string
 			has  bool
@@ -35,46 +34,36 @@ func (t *Target) Facts(ctx context.Context, name string) (f backend.Facts, err e
 		if t.namesUndurable.Load() {
 			f.Lacks = append(f.Lacks, "fsync of directories")
 		}
-		if !s.statVFS {
-			return nil
-		}
-		v, err := s.disk(ctx, t.remote.Path)
-		if err != nil {
-			return err
-		}
-		f.Free = int64(v.Bavail * v.Frsize)
-		if v.Files > 0 {
-			f.Files = int64(v.Favail)
-		}
-		return nil
+		disk, err := s.disk(ctx, t.remote.Path)
+		f.Free = disk.Free
+		f.Files = disk.Files
+		return err
 	})
 	return f, t.explain(ctx, err)
 }
 
-// Disk returns the size and the free space of the server's disk, or the zero value if the server does not report them.
+// Disk returns the size and the free space of the server's disk. Its size is 0 if the server does not report them.
 func (t *Target) Disk(ctx context.Context) (disk diskspace.Disk, err error) {
-	err = t.withSession(ctx, func(ctx context.Context, s *session) error {
-		if !s.statVFS {
-			return nil
-		}
-		v, err := s.disk(ctx, t.remote.Path)
-		if err == nil {
-			disk = diskspace.Disk{Size: int64(v.Blocks * v.Frsize), Free: int64(v.Bavail * v.Frsize), Files: -1}
-		}
+	err = t.withSession(ctx, func(ctx context.Context, s *session) (err error) {
+		disk, err = s.disk(ctx, t.remote.Path)
 		return err
 	})
-	if errors.As(err, new(*sftp.StatusError)) { // it announces the extension, and refuses it
-		return diskspace.Disk{}, nil
-	}
 	return disk, t.explain(ctx, err)
 }
 
-// disk returns the room on the server's disk. A server without statvfs@openssh.com is an error.
-func (s *session) disk(ctx context.Context, path string) (*sftp.StatVFS, error) {
+// disk returns the state of the server's disk. It is unknown if the server has no statvfs@openssh.com, or refuses it.
+func (s *session) disk(ctx context.Context, path string) (diskspace.Disk, error) {
 	if !s.statVFS {
-		return nil, errors.ErrUnsupported
+		return diskspace.Unknown(), nil
 	}
-	return askFor(ctx, s, func() (*sftp.StatVFS, error) { return s.client.StatVFS(path) })
+	v, err := askFor(ctx, s, func() (*sftp.StatVFS, error) { return s.client.StatVFS(path) })
+	switch {
+	case errors.As(err, new(*sftp.StatusError)):
+		return diskspace.Unknown(), nil
+	case err != nil:
+		return diskspace.Unknown(), err
+	}
+	return diskspace.VFS(*v).Disk(), nil
 }
 
 func groupOf(fi os.FileInfo) uint32 {

@@ -2,7 +2,7 @@ package sftp
 
 import (
 	"context"
-	"fmt"
+	"errors"
 
 	"zodbrepl/internal/sys/diskspace"
 )
@@ -15,14 +15,16 @@ func (t *Target) Mount(ctx context.Context) (m diskspace.Mount) {
 			return err
 		}
 		m = diskspace.FindMount(dir, func(dir string) (diskspace.Disk, error) {
-			v, err := s.disk(ctx, dir)
+			disk, err := s.disk(ctx, dir)
 			switch {
 			case err != nil:
-				return diskspace.Disk{}, err
-			case v.Fsid == 0: // only its size distinguishes it
-				return diskspace.Disk{Device: v.Blocks}, nil
+				return disk, err
+			case disk == diskspace.Unknown():
+				return disk, errors.ErrUnsupported
+			case disk.ID == "": // only its size distinguishes it
+				disk.Device = uint64(disk.Size)
 			}
-			return diskspace.Disk{ID: fmt.Sprintf("%x", v.Fsid)}, nil
+			return disk, nil
 		})
 		return nil
 	})

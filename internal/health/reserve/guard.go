@@ -131,7 +131,7 @@ func (g *Guard) fit(ctx context.Context, u Urgency, writes []Write) (_ map[fileS
 		if err != nil {
 			return nil, false, err
 		}
-		if state.Size == 0 {
+		if !state.IsKnown() {
 			continue
 		}
 		on := fileSystem{device: state.Device}

@@ -68,7 +68,7 @@ func (d Disk) measure(ctx context.Context) (diskspace.Disk, error) {
 	case d.remote != nil:
 		return d.remote.Disk(ctx)
 	case d.dir == "":
-		return diskspace.Disk{}, nil
+		return diskspace.Unknown(), nil
 	}
 	disk, err := measureDir(ctx, d.dir, writtenLimit)
 	if errors.Is(err, fs.ErrNotExist) { // the write creates it

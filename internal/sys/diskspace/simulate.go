@@ -22,7 +22,10 @@ func Simulate(measure func() (size, free int64), dirs ...string) (stop func()) {
 	device := math.MaxUint64 - simulations.Add(1)
 	state := func() Disk {
 		size, free := measure()
-		return Disk{Device: device, ID: fmt.Sprint(device), Size: size, Free: max(free, 0), Files: -1}
+		disk := VFS{Frsize: 1, Blocks: uint64(size), Bavail: uint64(max(free, 0))}.Disk()
+		disk.Device = device
+		disk.ID = fmt.Sprint(device)
+		return disk
 	}
 
 	var keys []string

@@ -17,7 +17,7 @@ func RequireSpace(dir string, need int64, who string) error {
 	if err != nil {
 		return err
 	}
-	if disk.Free >= need || disk.Size == 0 {
+	if !disk.Lacks(need) {
 		return nil
 	}
 	has, needs := units.CompareBytes(disk.Free, need)

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"zodbrepl/internal/sys/diskspace"
 )
 
 // PathOnly is the flag of open for a file that is only named by its descriptor: O_PATH.
@@ -40,8 +42,7 @@ func RenameNew(dir int, from string, into int, to string) error {
 
 // isOn reports whether f is known to be on one of these types of file systems.
 func isOn(f *os.File, types ...uint32) bool {
-	var st unix.Statfs_t
-	return unix.Fstatfs(int(f.Fd()), &st) == nil && slices.Contains(types, uint32(st.Type))
+	return slices.Contains(types, diskspace.FormatOf(f).Type)
 }
 
 const zfsMagic = 0x2fc12fc1

@@ -3,8 +3,7 @@ package lowimpact
 import (
 	"os"
 
-	"golang.org/x/sys/unix"
-
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/kernel"
 )
 
@@ -13,11 +12,11 @@ import (
 //
 // It shares the bytes that are on the disk at the call. Later writes to either file do not change the other.
 func Clone(to, from *os.File, n int64) int64 {
-	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(to.Fd()), &st); err != nil || st.Bsize <= 0 {
+	block := diskspace.FormatOf(to).BlockSize
+	if block <= 0 {
 		return 0
 	}
-	n -= n % int64(st.Bsize)
+	n -= n % block
 	if n <= 0 {
 		return 0
 	}

@@ -66,10 +66,11 @@ func LineRows(name string, s monitor.Status, now time.Time) []ui.Row {
 	rows := []ui.Row{{Label: name, Text: text, Colour: ui.Bold}}
 	for _, c := range s.Copies {
 		text := ""
-		if room := c.Space(now); room != "" {
+		room := c.Space(now)
+		isLocal := room != "" // scripts expect that the line of any other copy ends here
+		if isLocal {
 			text += "; " + room
 		}
-		isLocal := c.Free != nil // scripts expect that the line of any other copy ends here
 		if isLocal && !c.Verified.IsZero() {
 			text += "; verified " + units.Duration(now.Sub(c.Verified)) + " ago"
 		}
