@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"slices"
 	"time"
@@ -116,7 +117,7 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 	done.header = cmp.Or(done.header, seen.header)
 	res, err := r.conclude(ctx, seen, done, err)
 	if err == nil && seen.mayInherit {
-		r.inheritDamage(ctx, res.Epoch)
+		inheritDamage(ctx, r.Repository, finding.Master{Epoch: res.Epoch, Data: r.Data}, r.Log)
 	}
 	if err == nil && res.Damage == nil {
 		hints.Backups.Succeeded(ctx, r.Repository, r.now, time.Since(started), res.Action != "none")
@@ -126,10 +127,9 @@ func backupLocked(ctx context.Context, o BackupOptions) (BackupResult, error) {
 
 // inheritDamage makes the damage that former masters have reported to the repository a finding about Data.fs. After a
 // failure it stays in the repository, and check reports it from there.
-func (r *run) inheritDamage(ctx context.Context, epoch int) {
-	if err := damagereport.Inherit(ctx, r.Repository, finding.Master{Epoch: epoch, Data: r.Data}); err != nil {
-		r.Log.Info("the record of a former master's damage stays in the repository", "repository", r.Repository,
-			"err", err)
+func inheritDamage(ctx context.Context, repo backend.Dir, by finding.Master, log *slog.Logger) {
+	if err := damagereport.Inherit(ctx, repo, by); err != nil {
+		log.Info("the record of a former master's damage stays in the repository", "repository", repo, "err", err)
 	}
 }
 

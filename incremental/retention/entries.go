@@ -56,16 +56,21 @@ func (p *prune) mayHaveLostItsEntry(file string) bool {
 }
 
 // chainsAround returns the last chain that begins before an entry, and the next full backup; "" if there is none. That
-// may be the entry itself: a changed entry is reported as a problem of the one after it.
+// may be the entry itself: a changed entry is reported as a problem of the one after it. If the entry is that of an
+// unloggedFull, from is that backup.
 func (p *prune) chainsAround(name history.Name) (from, to repository.Stamp) {
 	for _, chain := range repository.ByChain(p.past.Increments) {
 		if first := chain[0]; first.Entry.Name.Compare(name) < 0 {
 			from = first.Stamp
 		} else if first.Kind == history.Full {
-			return from, first.Stamp
+			to = first.Stamp
+			break
 		}
 	}
-	return from, ""
+	if full, ok := findUnloggedFull(p.repo, p.past, name); ok {
+		from = full.stamp
+	}
+	return from, to
 }
 
 // hasExpired reports whether neither the policy nor a named moment retains a data file from one stamp up to, but not

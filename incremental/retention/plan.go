@@ -163,9 +163,11 @@ func (p *prune) collect(ctx context.Context, r *removal) error {
 	if err := p.findStale(ctx, r); err != nil {
 		return err
 	}
-	if err := r.find(ctx, p.goes, p.loose(ctx)); err != nil {
+	entries, files := goingUnlogged(ctx, p)
+	if err := r.find(ctx, p.goes, append(p.loose(ctx), files...)); err != nil {
 		return err
 	}
+	r.addEntries(entries)
 	p.addUnlistedDeltas(ctx, r)
 	for i, c := range p.chains {
 		for _, inc := range c.Increments[p.keep[i]:] {

@@ -39,7 +39,7 @@ type RepositoryOptions struct {
 type repositoryRepair struct {
 	o RepositoryOptions
 	*heal.Run
-	lost    []string // the data files that this copy cannot repair
+	lost    []string // the files that this copy cannot repair
 	damaged func(filestorage.OID)
 }
 
@@ -191,6 +191,8 @@ func (r *repositoryRepair) files(ctx context.Context) error {
 			check := func(src backend.Source) error { return repository.CheckBlobs(ctx, src, inc) }
 			if ok, err = r.File(ctx, inc.Entry.Data.Blobs.File, check); ok {
 				listed = append(listed, inc)
+			} else {
+				r.lost = append(r.lost, inc.Entry.Data.Blobs.File)
 			}
 		}
 		if err != nil {
@@ -231,9 +233,13 @@ func (r *repositoryRepair) blobs(ctx context.Context, incs []repository.Incremen
 	}
 	for _, b := range bad {
 		r.damaged(b.OID)
-		_, err := r.File(ctx, blob.Store.Path(b.OID, b.TID), func(src backend.Source) error { return check(src, b) })
+		name := blob.Store.Path(b.OID, b.TID)
+		isGood, err := r.File(ctx, name, func(src backend.Source) error { return check(src, b) })
 		if err != nil {
 			return err
+		}
+		if !isGood {
+			r.lost = append(r.lost, name)
 		}
 	}
 	return ctx.Err()

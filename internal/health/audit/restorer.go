@@ -162,7 +162,10 @@ func (r *restorer) restoreFrom(ctx context.Context, src backend.Source, f heal.F
 func (r *restorer) unstack(ctx context.Context, s *survey, verdicts map[string]error) error {
 	var lost []string
 	for name, damage := range verdicts {
-		if _, isData := repository.ParseFileName(name); isData && damage != nil {
+		// No recovery waits for the blob of a base, so it can wait for a donor or for space.
+		_, isData := repository.ParseFileName(name)
+		_, isPutOff := r.space.putOff[name]
+		if damage != nil && (isData || !isPutOff && !r.pool.isAway.Load()) {
 			lost = append(lost, name)
 		}
 	}
@@ -178,7 +181,7 @@ func (r *restorer) unstack(ctx context.Context, s *survey, verdicts map[string]e
 	for _, src := range r.pool.sources(false) {
 		h := r.healer(src)
 		h.Restored = r.restored
-		h.Claim = func(f heal.File) (func(), error) { return r.space.claim(ctx, src, f) }
+		h.Claim = func(from backend.Source, f heal.File) (func(), error) { return r.space.claim(ctx, from, f) }
 		switch err := h.Unstack(ctx, lost); {
 		case !isShortage(err):
 			r.pool.failed(src, err)

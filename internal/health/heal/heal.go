@@ -38,7 +38,7 @@ type Options struct {
 	Ends, EndsOfFrom auditstate.Ends
 
 	// Claim is asked for the space of a whole file before Unstack reads it; nil: there is no limit.
-	Claim func(File) (release func(), err error)
+	Claim func(from backend.Source, f File) (release func(), err error)
 
 	DryRun   bool
 	Jobs     int              // pieces at once; 0: one for each core

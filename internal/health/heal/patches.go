@@ -109,55 +109,6 @@ func (r *Run) insteadOfPatch(ctx context.Context, name string, orPatch bool) (*o
 		fault.Line(cause))
 }
 
-// Unstack makes the chains recoverable that rest on damage which no copy can repair: it replaces the oldest of their
-// patches that From has whole. lost are the data files that are known to be damaged or missing.
-func (r *Run) Unstack(ctx context.Context, lost []string) error {
-	c, err := catalog.Open(ctx, r.view)
-	if err != nil {
-		return err
-	}
-	ends := map[repository.Stamp]int64{} // of the chains that can be recovered whole
-	for _, chain := range repository.ByChain(c.Past.Increments) {
-		full, last := chain[0], chain[len(chain)-1]
-		isWhole := full.Kind == history.Full
-		if full.IsPatch() && ends[full.Base()] < full.Entry.Data.Patch.Boundary.Position {
-			if isWhole, err = r.makeWhole(ctx, full); err != nil {
-				return err
-			}
-		}
-		isIts := func(name string) bool { return full.File <= name && name <= last.File && !r.view.has(name) }
-		// A changed entry is a problem of the one after it.
-		breaksLog := func(p repository.Problem) bool {
-			return full.Entry.Name.Path() < p.File && p.File <= last.Entry.Next().Path()
-		}
-		isWhole = isWhole && !slices.ContainsFunc(c.Past.Problems, breaksLog)
-		if isWhole && !slices.ContainsFunc(lost, isIts) && (c.Repo.IsAbridged(full.Stamp) || IsContiguous(chain)) {
-			ends[full.Stamp] = last.End
-		}
-	}
-	return nil
-}
-
-func (r *Run) makeWhole(ctx context.Context, full repository.Increment) (ok bool, err error) {
-	f := DataOf(full)
-	if r.Claim != nil {
-		release, err := r.Claim(f)
-		if IsLost(err) {
-			return false, nil
-		} else if err != nil {
-			return false, err
-		}
-		defer release()
-	}
-	if err = f.Check(ctx, r.From); err == nil {
-		err = r.replace(ctx, f.Name, false, func(src backend.Source) error { return f.Whole().Check(ctx, src) })
-	}
-	if IsLost(err) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
 // IsContiguous reports whether each increment begins where the one before it ends.
 func IsContiguous(chain []repository.Increment) bool {
 	for i, inc := range chain[1:] {
