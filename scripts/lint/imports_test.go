@@ -33,8 +33,9 @@ var allowed = []struct{ from, to string }{
 	{"internal/health/auditstate", "filestorage incremental/blob internal/streams " +
 		"incremental/backend incremental/finding incremental/hints incremental/history " +
 		"incremental/repository internal/fault internal/repo/dirlimit internal/sys/clock internal/sys/crashpoint " +
-		"internal/sys/diskspace internal/sys/durable internal/sys/nodename"},
+		"internal/health/placement internal/sys/diskspace internal/sys/durable internal/sys/nodename"},
 	{"internal/health/coverage", "incremental/backend incremental/hints incremental/history incremental/repository " +
+		"internal/health/placement " +
 		"internal/fault internal/health/auditstate internal/repo/catalog internal/repo/hintfacts " +
 		"internal/repo/layers internal/zodb/patch"},
 	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
@@ -44,6 +45,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/finding incremental/hints incremental/history incremental/repository"},
 	{"internal/health/holds", "incremental/backend incremental/finding incremental/history incremental/repository " +
 		"internal/fault internal/repo/catalog internal/text/units"},
+	{"internal/health/placement", "incremental/history incremental/repository"},
 	{"internal/health/reserve", "incremental/backend incremental/hints incremental/history incremental/repository " +
 		"internal/fault internal/repo/layers internal/sys/diskspace internal/sys/timeout internal/text/units"},
 	{"internal/health/retire", "internal/... incremental/backend incremental/finding incremental/hints " +
@@ -70,6 +72,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/repo/layers", "incremental/backend internal/repo/dirlimit internal/streams internal/sys/diskspace"},
 	{"internal/repo/legacy", "filestorage incremental/backend incremental/blob incremental/history internal/fault " +
 		"internal/streams internal/sys/crashpoint internal/sys/nodename"},
+	{"internal/repo/marks", "incremental/backend incremental/history incremental/repository internal/repo/dirlimit"},
 	{"internal/repo/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +
 		"internal/repo/hintfacts internal/sys/nodename internal/text/units"},
 	{"internal/repo/roster", "incremental/backend incremental/hints incremental/history incremental/repository " +
