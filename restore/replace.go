@@ -54,7 +54,10 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 
 	var loss continuity.Loss
 	if epoch, isSigned := continuity.SignedEpoch(old, r.zeros); isSigned && r.follows(ctx, old, result, index) {
-		if loss, err = r.findLoss(ctx, old, epoch, result); err == nil && loss.Reason == "" {
+		_, last := endOfFile(old)
+		both := continuity.Recoveries{Earlier: old, Last: last, Epoch: epoch, Later: result, Chain: r.res.Chain,
+			Catalog: r.catalog, Zeros: r.zeros}
+		if loss, err = both.FindLoss(ctx); err == nil && loss.Reason == "" {
 			return replacement{isSuperseded: true}, nil
 		}
 	}

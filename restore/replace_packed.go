@@ -36,17 +36,6 @@ func (r *recovery) follows(ctx context.Context, old, result *filestorage.File, i
 	return err == nil && v.Relation == continuity.Packed
 }
 
-// findLoss returns the evidence that a failover or a rollback has lost the last commit of the old output, which is
-// signed with that epoch, although the result follows it.
-func (r *recovery) findLoss(ctx context.Context, old *filestorage.File, epoch int, result *filestorage.File) (
-	continuity.Loss, error,
-) {
-	_, last := endOfFile(old)
-	both := continuity.Recoveries{Earlier: old, Last: last, Epoch: epoch, Later: result, Chain: r.res.Chain,
-		Catalog: r.catalog, Zeros: r.zeros}
-	return both.FindLoss(ctx)
-}
-
 // looksRecovered reports whether an output is as release 1.0 and ZODB's repozo leave it, which sign nothing. A server
 // leaves a lock file, and one that used another path leaves an outdated index. A person may have removed the lock
 // file, so this is no reason to destroy the output.
