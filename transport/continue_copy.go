@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/marks"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
 )
@@ -52,7 +53,7 @@ func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 		}
 	}
 	for _, r := range absent {
-		if err := repo.Create(ctx, "pruned/"+r.String(), nil); err != nil {
+		if err := marks.Skip(ctx, repo, r); err != nil {
 			return err
 		}
 	}

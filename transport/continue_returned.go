@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/marks"
 	"zodbrepl/internal/sys/crashpoint"
 )
 
@@ -138,7 +139,7 @@ func (o ContinueOptions) extendLog(ctx context.Context, own history.Sight, from 
 	return nil
 }
 
-// markMissed marks the increments at the end of the log as pruned that this disk has never had: those after
+// markMissed marks the increments at the end of the log as skipped that this disk has never had: those after
 // published, and after the last one whose data is there. The mark follows the entries, so that it never covers a
 // number that a backup may take. The caller has the lock.
 func (o ContinueOptions) markMissed(ctx context.Context, published history.Name) error {
@@ -170,7 +171,7 @@ func (o ContinueOptions) markMissed(ctx context.Context, published history.Name)
 	if !hasMissedData || missed.Last.Epoch != missed.First.Epoch || listing.Removed(missed.Last) {
 		return nil
 	}
-	return o.Repository.Create(ctx, "pruned/"+missed.String(), nil)
+	return marks.Skip(ctx, o.Repository, missed)
 }
 
 // readAfter returns the needed entries of a target after head, or none if the target has another entry in its place.

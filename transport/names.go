@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"slices"
 
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
@@ -57,9 +59,15 @@ func (n *nameCopier) send(ctx context.Context, hint *hints.Hint, state targetSta
 	if err != nil {
 		hint.Names = ""
 	}
-	if !state.hasChain && !n.all && len(added) > 0 {
+	if !state.hasChain && !n.all && len(added) > 0 && !n.hasEarlierChain(ctx) {
 		n.warnOfOlderNames(ctx, added)
 	}
+}
+
+// hasEarlierChain reports whether the target has a backup of an earlier epoch. The audit then fills its gap.
+func (n *nameCopier) hasEarlierChain(ctx context.Context) bool {
+	entries, _ := n.route.target.List(ctx, "") // the shipment reports an error
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return repository.IsOfIncrement(e.Name()) })
 }
 
 // warnOfOlderNames warns of the names whose moments a new target does not get with the newest chain.

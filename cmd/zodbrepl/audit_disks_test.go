@@ -112,10 +112,13 @@ func TestDisksTakeTurnsAtOnePath(t *testing.T) {
 			if path == "" {
 				path = s.dir
 			}
+			needsKey := path == "repo" && s.isEncrypted() // for the retained chains that a disk has missed
 			for turn, disks := 0, []string{"a", "b"}; turn < 4; turn++ {
-				for range 4 {
+				for night := range 4 {
 					said := s.after(6, "backup --full")
-					if turn > 1 {
+					if needsKey && turn > 0 && night == 0 {
+						s.shipWithKey()
+					} else if turn > 1 {
 						require.Empty(t, said, "turn %d", turn)
 						s.run(0, "check")
 					}
@@ -124,6 +127,9 @@ func TestDisksTakeTurnsAtOnePath(t *testing.T) {
 				s.swap(path, disks[turn%2], disks[1-turn%2])
 			}
 			s.after(1, "backup")
+			if needsKey {
+				s.shipWithKey()
+			}
 			require.Empty(t, s.run(0, "verify"))
 			s.run(0, "check")
 			s.requireCurrent("READ")

@@ -97,6 +97,9 @@ func TestAnEmptiedRepositoryIsAWarning(t *testing.T) {
 			s.run(0, "backup")
 
 			s.acceptEmptied("check")
+			if s.isEncrypted() {
+				s.shipWithKey()
+			}
 			s.run(0, "check")
 			require.Empty(t, s.run(0, "backup")+s.run(0, "verify")+s.run(0, "backup"))
 			s.run(0, "prune -r WRITE --keep-last 1")

@@ -166,6 +166,7 @@ func runBackup(ctx context.Context, o *backupOptions, out *ui.Console, turn *ful
 	}
 	b.housekeeping = h
 	defer b.auditTurn(ctx) // last, and without the locks of the backup
+	h.fillLater(b)
 	doc, err := b.runOnce(ctx, turn)
 	if doc.Action == "" && auditor.MayBeDamage(err) && b.auditTurn(ctx) {
 		doc, err = b.runOnce(ctx, turn)
@@ -228,7 +229,8 @@ func newBackup(ctx context.Context, o *backupOptions, out *ui.Console) (*backup,
 		return nil, err
 	}
 	b.audit = &auditor.Runner{DB: o.DB, Repo: repo, Targets: o.DB.Targets, Blobs: b.base.Blobs.Directory, To: b.to,
-		Data: o.Data, IsLive: o.live, Retries: out.IsShown() && !o.live, Policy: auditPolicy(&o.Common)}
+		Data: o.Data, IsLive: o.live, Retries: out.IsShown() && !o.live, Policy: policiesOf(&o.Common, o.pruneTargets),
+		Patches: o.patches}
 	if b.to.MayBegin = true; len(o.targets) > 0 {
 		b.base.Heal = b.audit.Heal
 	}

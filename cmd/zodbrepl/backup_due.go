@@ -62,6 +62,7 @@ type fullTurn struct {
 func backupAll(ctx context.Context, r *app.Request) error {
 	var turn *fullTurn
 	h := &housekeeping{}
+	defer h.fill(ctx)
 	do := app.ActionOf(func(ctx context.Context, o *backupOptions, out *ui.Console) (any, error) {
 		return runBackup(ctx, o, out, turn, h)
 	})

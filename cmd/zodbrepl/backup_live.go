@@ -92,7 +92,10 @@ func (b *backup) runLive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer auditor.InBackground(ctx, func(ctx context.Context) { b.audit.Turn(ctx) })()
+	defer auditor.InBackground(ctx, func(ctx context.Context) {
+		b.audit.Turn(ctx)
+		b.audit.Fill(ctx)
+	})()
 	end := daemon.LookOutLive(ctx, b.out.Notifier, observer, log)
 	if err = b.awaitNewSite(ctx, observer.Moved); err == nil {
 		err = live.Run(ctx, o)
@@ -175,7 +178,7 @@ func (b *backup) liveIncrements(service context.Context, hooks hook.Trail) func(
 func (b *backup) pruneLive(ctx context.Context) {
 	daily, log := dailyPrune{&b.Common, b.out, b.base.Repository, b.audit}, b.base.Log
 	if b.prune {
-		if err := afterSuccess(ctx, daily.ofRepository(ctx, nil)); err != nil && ctx.Err() == nil {
+		if err := afterSuccess(ctx, daily.ofRepository(ctx)); err != nil && ctx.Err() == nil {
 			log.Error("the daily prune failed", "repository", daily.repo, "err", err, "next", fault.Next(err))
 		}
 	}

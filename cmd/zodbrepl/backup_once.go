@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
@@ -39,7 +38,7 @@ func (b *backup) pruneAfter(ctx context.Context, doc backupDocument, err error) 
 	isBackedUp := err == nil || doc.hasFailedToShip && !errors.Is(err, fault.Refused)
 	var failure error
 	if b.prune && (isBackedUp || b.Advisor().IsFull(b.DB.Repository, err)) {
-		failure = daily.ofRepository(ctx, b.awaited(doc.Ship))
+		failure = daily.ofRepository(ctx)
 	}
 	if failure != nil && err != nil && ctx.Err() == nil {
 		b.base.Log.Error("the daily prune failed", "repository", daily.repo, "err", failure,
@@ -49,13 +48,6 @@ func (b *backup) pruneAfter(ctx context.Context, doc backupDocument, err error) 
 		daily.ofTargets(ctx, doc.Ship, err)
 	}
 	return cmp.Or(err, afterSuccess(ctx, failure))
-}
-
-// awaited returns the targets that lag after a shipment, unless this command prunes them: they may keep everything.
-func (b *backup) awaited(shipped []transport.TargetResult) []site.Address {
-	return slices.DeleteFunc(slices.Clone(b.DB.Targets), func(target site.Address) bool {
-		return b.pruneTargets || hasEverything(target, shipped)
-	})
 }
 
 // runLocked does the part of a run that excludes other backups.

@@ -149,13 +149,6 @@ func (o observed) noteNewCopies(ctx context.Context, s monitor.Status, l monitor
 	return hasNoted
 }
 
-// policiesOf returns the policies that prune and ship --all would apply to a copy.
-func (o observed) policiesOf(where site.Address) coverage.Policies {
-	ship, _ := app.Resolve[*shipOptions](shipCommand(), &o.Common) // ship reports an invalid setting
-	return coverage.Policies{OfPrune: coverage.Retains(auditPolicy(&o.Common)(where)),
-		OfShip: coverage.Retains(ship.policyOf(where))}
-}
-
 // readStatus asks each place for a short time only.
 func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) {
 	if _, err := o.Connect(o.log); err != nil {
@@ -173,7 +166,7 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 		defer place.Close()
 		status.Places = append(status.Places, monitor.Place{Source: place, Local: where.Local()})
 		if o.withReach {
-			status.Policies = append(status.Policies, o.policiesOf(where))
+			status.Policies = append(status.Policies, configuredPolicies(&o.Common)(where, i > 0))
 		}
 	}
 	from, st, err := o.DB.Followed()

@@ -35,16 +35,15 @@ var plannedChanges = map[string]func(s *moving, next func() string){
 		require.NoError(s.t, os.RemoveAll("old"))
 		s.requireSound("READ", "FddFdFd")
 	},
-	"Rotate disks": func(s *moving, next func() string) {
+	"Rotate disks": func(s *moving, _ func() string) {
 		disks := &diskSite{offsite: s.offsite, shelf: s.t.TempDir()}
 		s.use("OLD", "WRITE")
 		s.grow("Fd")
 		disks.swap(s.dir, "first", "second")
-		next()
 		s.grow("dFdF")
 		s.run(0, "prune -r repo --keep-last 1")
 		disks.swap(s.dir, "second", "first")
-		s.run(0, "ship --all")
+		s.run(0, "backup")
 		s.requireSound("READ", "FddFdF")
 	},
 	"Move the server": func(s *moving, next func() string) {

@@ -14,6 +14,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
@@ -80,7 +81,7 @@ type pruneOptions struct {
 	ignoreDamage                       bool
 	origin                             site.Address   // of the command that the prune follows; no flag sets it
 	targets                            []site.Address // of that command
-	awaited                            []site.Address // see dailyPrune.ofRepository
+	policies                           auditor.Policy // of that command
 	dropNames                          []string
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }
@@ -136,6 +137,7 @@ func runPrune(ctx context.Context, o *pruneOptions, out *ui.Console) error {
 	tell, done := out.Progress("verify")
 	p.Brief, p.Log, p.Progress = o.brief && !shown, out.Logger(), tell
 	p.Veto = o.veto(place, p, p.Log)
+	p.Site = siteRecords{o, place}
 	res, err := retention.Prune(ctx, place, p)
 	done()
 	if err == nil {

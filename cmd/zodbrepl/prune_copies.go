@@ -12,11 +12,14 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/audit"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
@@ -30,6 +33,8 @@ type survivors struct {
 	targets []site.Address // of this job
 	to      transport.Options
 	policy  auditor.Policy
+	// isAfterShipment: policy is that of the command which the prune follows.
+	isAfterShipment bool
 
 	pruned site.Address
 	place  backend.Source
@@ -40,54 +45,62 @@ type survivors struct {
 func (v survivors) veto(ctx context.Context, goes func(string) bool, last history.Name) error {
 	repo := backend.Dir(v.own.Local())
 	others, _ := v.db.OtherTargets(ctx, repo, v.targets)
-	v.targets = slices.Concat(v.targets, others)
-	all := append([]site.Address{v.own}, v.targets...)
+	all := slices.Concat([]site.Address{v.own}, v.targets, others)
 	if !slices.ContainsFunc(all, v.pruned.LeadsTo) {
 		return nil
 	}
-	s := auditor.OpenSite(v.db, repo, v.targets, v.to)
+	s := auditor.OpenSite(v.db, repo, all[1:], v.to)
 	defer s.Close()
 	s.MayWrite = true
-	v.policy.Apply(s, v.own, v.targets)
+	v.policy.Apply(s, v.own, v.targets) // the others have no policy
 	var objections []error
 	for i, c := range s.Copies {
 		e := audit.Expiry{From: v.place, Goes: goes, Last: last, IsRetained: slices.ContainsFunc(v.longer, all[i].Is)}
-		if all[i].LeadsTo(v.pruned) || !e.IsRetained && !answers(ctx, c) {
+		e.IsOfShipment = v.isAfterShipment
+		if all[i].LeadsTo(v.pruned) {
 			continue
 		}
-		objections = append(objections, s.Outlive(ctx, c, e))
+		if failure := probe(ctx, c, e); failure != nil {
+			objections = append(objections, s.Await(ctx, c, e, failure))
+		} else {
+			objections = append(objections, s.Outlive(ctx, c, e))
+		}
 	}
 	return errors.Join(objections...)
 }
 
-func answers(ctx context.Context, c audit.Copy) bool {
-	if c.Err != nil {
-		return false
+// probe returns why a copy does not answer soon. One that retains more is given all the time that it needs.
+func probe(ctx context.Context, c audit.Copy, e audit.Expiry) error {
+	if e.IsRetained {
+		return nil
 	}
-	ctx, cancel := clock.Within(ctx, app.ShortPatience)
+	if c.Err != nil {
+		return c.Err
+	}
+	limited, cancel := clock.Within(ctx, app.ShortPatience)
 	defer cancel()
-	_, err := dirlimit.ListIfAny(ctx, c.Place, "pruned")
-	return err == nil
+	_, err := dirlimit.ListIfAny(limited, c.Place, "pruned")
+	if err != nil && limited.Err() != nil {
+		return fault.New(fault.Unreachable, "").Because(context.Cause(limited))
+	}
+	return err
 }
 
 // veto returns the retention.Veto of the other copies. Only the master knows them, and may heal them.
 func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog.Logger) retention.Veto {
 	return func(ctx context.Context, goes func(string) bool, last history.Name) (err error) {
-		whole := o.DB.Whole()
-		v := survivors{db: o.DB, targets: o.targets, pruned: o.DB.Repository, place: place}
-		v.policy = auditPolicy(&o.Common)
-		v.own = o.ownRepository()
-		repo := backend.Dir(v.own.Local())
-		if repo == "" || v.own != o.origin && !audit.BacksUpInto(repo) {
+		repo, ok := o.mastersRepository()
+		if !ok {
 			return nil
+		}
+		v := survivors{db: o.DB, own: o.ownRepository(), targets: o.targets, pruned: o.DB.Repository, place: place}
+		v.policy = o.policies
+		v.isAfterShipment = o.policies != nil
+		if !v.isAfterShipment { // another host may prune a target, and then by the same settings
+			v.policy = policiesOf(&o.Common, true)
 		}
 		if others, areRemembered := o.DB.OtherTargets(ctx, repo, v.targets); !areRemembered { // these have no policy
 			v.targets = slices.Concat(v.targets, others)
-		}
-		if data := cmp.Or(p.Data, whole.Data); data != "" {
-			if st, _, _ := node.ReadState(data); st.Role == node.Standby {
-				return nil
-			}
 		}
 		if v.to, err = o.Connect(log); err == nil {
 			err = app.CheckTargets(v.targets)
@@ -96,13 +109,56 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 			return err
 		}
 		for _, where := range append([]site.Address{v.own}, v.targets...) {
-			other, err := o.keepOf(where)
-			if err != nil || retainsMore(other, p.Keep) || slices.ContainsFunc(o.awaited, where.Is) {
+			other, err := keepOf(&o.Common, where)
+			if err != nil || retainsMore(other, p.Keep) {
 				v.longer = append(v.longer, where)
 			}
 		}
 		return v.veto(ctx, goes, last)
 	}
+}
+
+// mastersRepository returns the repository with the records of the site. ok is false on any host but the master.
+func (o *pruneOptions) mastersRepository() (_ backend.Dir, ok bool) {
+	own := o.ownRepository()
+	repo := backend.Dir(own.Local())
+	if repo == "" || own != o.origin && !audit.BacksUpInto(repo) {
+		return "", false
+	}
+	if data := cmp.Or(o.DB.Configured.Data, o.DB.Whole().Data); data != "" {
+		if st, _, _ := node.ReadState(data); st.Role == node.Standby {
+			return "", false
+		}
+	}
+	return repo, true
+}
+
+// siteRecords is the placement.Site of a prune. Only the master has such records.
+type siteRecords struct {
+	options *pruneOptions
+	pruned  backend.Source
+}
+
+// OwedFrom implements placement.Site.
+func (s siteRecords) OwedFrom(ctx context.Context) history.Name {
+	repo, ok := s.options.mastersRepository()
+	if !ok {
+		return history.Name{}
+	}
+	return auditstate.Of{Repository: repo, Copy: s.pruned.String()}.OwedFrom(ctx, true)
+}
+
+// Known implements placement.Site. The copy of another database has nothing in common with the master's copies.
+func (s siteRecords) Known(ctx context.Context) placement.Known {
+	repo, ok := s.options.mastersRepository()
+	records := audit.Records{Of: auditstate.Of{Repository: repo, Copy: s.pruned.String()}}
+	if ok {
+		records.Others = hints.Targets(ctx, repo)
+	}
+	if !ok || records.Copy != repo.String() && !slices.Contains(records.Others, records.Copy) {
+		return placement.Known{}
+	}
+	return records.Known(ctx)
 }
 
 // ownRepository returns this host's repository of the database that is pruned. If that is unknown, it is the pruned
@@ -120,22 +176,18 @@ func (o *pruneOptions) notePruned(ctx context.Context, place backend.Source, res
 			removed = append(removed, c.Chain)
 		}
 	}
-	if res.DryRun || len(removed) == 0 {
+	repo := backend.Dir(o.ownRepository().Local())
+	if res.DryRun || repo == "" {
 		return
 	}
-	if repo := backend.Dir(o.ownRepository().Local()); repo != "" {
-		_ = auditstate.Of{Repository: repo, Copy: place.String()}.ForgetPruned(ctx, removed)
-	}
-}
 
-// keepOf returns the policy that the settings or its URL give a copy.
-func (o *pruneOptions) keepOf(where site.Address) (retention.Keep, error) {
-	other, err := pruneOptionsFor(&o.Common, where)
-	if err != nil {
-		return retention.Keep{}, err
+	of := auditstate.Of{Repository: repo, Copy: place.String()}
+	if len(removed) > 0 {
+		_ = of.ForgetPruned(ctx, removed)
 	}
-	p, err := other.policy()
-	return p.Keep, err
+	if o.origin.Name == "" { // a person may have given up a gap, whose warning then ends with the next backup
+		_ = of.RetryGap(ctx)
+	}
 }
 
 // retainsMore reports whether a policy may select a recovery point that a prune by another one removes.

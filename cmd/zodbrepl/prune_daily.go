@@ -31,11 +31,10 @@ type dailyPrune struct {
 	audit *auditor.Runner // takes a due turn first, since another copy may have lost what expires here
 }
 
-// ofRepository is the daily prune of the repository after a backup. awaited are the targets that hold the chains which
-// they are missing, whatever their policy is.
-func (d dailyPrune) ofRepository(ctx context.Context, awaited []site.Address) error {
+// ofRepository is the daily prune of the repository after a backup.
+func (d dailyPrune) ofRepository(ctx context.Context) error {
 	log, own := d.out.Logger(), d.after.DB.Repository.AsPath()
-	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, false, awaited) })
+	err := d.onceADay(ctx, own, func() error { return d.prune(ctx, own, false) })
 	if errors.Is(err, fault.Busy) || ctx.Err() != nil {
 		log.Info("prune skipped: the next backup retries", "repository", d.repo, "err", err)
 		return ctx.Err()
@@ -72,7 +71,7 @@ func (d dailyPrune) ofTargets(ctx context.Context, shipped []transport.TargetRes
 		if ctx.Err() != nil || !hasEverything(target, shipped) && !d.after.Advisor().IsFull(target, failure) {
 			continue
 		}
-		err := d.onceADay(ctx, target, func() error { return d.prune(ctx, target, true, nil) })
+		err := d.onceADay(ctx, target, func() error { return d.prune(ctx, target, true) })
 		switch {
 		case errors.Is(err, fault.Busy), errors.Is(err, fault.Unreachable), ctx.Err() != nil:
 			log.Info("prune of a target skipped: the next run retries", "target", target, "err", err)
@@ -89,7 +88,7 @@ func (d dailyPrune) onceADay(ctx context.Context, where site.Address, prune func
 
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
 // It has no time limit, because no backup waits for it: see housekeeping.
-func (d dailyPrune) prune(ctx context.Context, where site.Address, isTarget bool, awaited []site.Address) error {
+func (d dailyPrune) prune(ctx context.Context, where site.Address, isTarget bool) error {
 	o, err := pruneOptionsFor(d.after, where)
 	if err != nil {
 		return err
@@ -97,7 +96,7 @@ func (d dailyPrune) prune(ctx context.Context, where site.Address, isTarget bool
 	d.audit.Turn(ctx)
 	out := app.Notifying(ctx, *d.out, o, false) // the output passes the filter of the other command
 	o.targets = d.after.DB.Targets
-	o.awaited = awaited
+	o.policies = d.audit.Policy
 	o.brief = isTarget
 	o.origin = d.after.DB.Repository
 	out.Stdout = io.Discard

@@ -32,9 +32,10 @@ another shipment, is back in service.
 NAME is the host name or node id of a standby, or the path or URL of a
 target. An unknown name gets the list of the known ones.
 
-If only that copy has some recovery points, or if that is unknown, retire
-shows them and the ship --all that saves them, and exits with code 3.
---discard gives them up. --dry-run shows the same, and exits with code 0.
+If only that copy has recovery points that a policy retains, or if that is
+unknown, retire shows them and the ship --all that saves them, and exits
+with code 3. --discard gives them up. --dry-run shows the same, and exits
+with code 0.
 
 With --discard, NAME may also be the kind of a finding about Data.fs or the
 repository that you accept, such as abandoned-transactions.`,

@@ -12,12 +12,16 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/health/retire"
 	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timeout"
+	"zodbrepl/transport"
 )
 
 // retiring is a database in which retire looks for its argument.
@@ -61,6 +65,7 @@ func (o *retireOptions) survey(ctx context.Context, log *slog.Logger) (d retirin
 			aliases[0] = aliases[0].WithoutKey().WithKey(typed.Key)
 		}
 		c := o.openCopy(ctx, aliases, log)
+		c.Retains = o.policyOf(ctx, aliases[0], s.Copies, c)
 		s.Copies = append(s.Copies, c)
 		if isNamed {
 			d.targets = append(d.targets, c)
@@ -136,11 +141,33 @@ func askDirectory(ctx context.Context, dir backend.Dir, read func() []site.Addre
 	return found
 }
 
+// policyOf returns the policy of a copy that follows others, of which the repository is the first. A target that is no
+// longer configured has the policy of the URL of its last shipment. If that is not known, it retains all chains.
+func (o *retireOptions) policyOf(ctx context.Context, where site.Address, others []*retire.Copy,
+	c *retire.Copy) placement.Policy {
+	policy := configuredPolicies(&o.Common)(where, len(others) > 0).OfShip
+	typed, _ := transport.KeepOf(where.String())
+	if len(others) == 0 || c.ConfiguredIn != "" || typed != (retention.Keep{}) {
+		return policy
+	}
+	if others[0].Err != nil || others[0].Dir == "" {
+		return nil
+	}
+
+	options, isKnown := hintfacts.KeepOptions(hints.OfTarget(ctx, backend.Dir(others[0].Dir), where.Name))
+	if isKnown && options == "" {
+		return policy
+	}
+	keep, err := transport.KeepOf("file:///target?" + options)
+	if !isKnown || err != nil {
+		return nil
+	}
+	return keep.Retains
+}
+
 func (o *retireOptions) openCopy(ctx context.Context, aliases []site.Address, log *slog.Logger) *retire.Copy {
 	where := aliases[0]
-	ship, _ := app.Resolve[*shipOptions](shipCommand(), &o.Common) // ship reports an invalid setting
-	c := &retire.Copy{Address: site.Absolute(where.String()), Dir: where.Local(),
-		Retains: ship.policyOf(where)}
+	c := &retire.Copy{Address: site.Absolute(where.String()), Dir: where.Local()}
 	c.Place, c.Err = o.OpenBriefly(ctx, where, nil, log)
 
 	env, _ := app.EnvironmentDatabase()

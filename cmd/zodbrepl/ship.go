@@ -41,10 +41,11 @@ served at the same time: a slow or dead target does not delay the others. The
 output shows the status of each standby that follows a target. If a target
 is known to be damaged, ship sends what is new, and exits with code 4.
 
-A new target gets the newest chain. --all also sends the older chains that
-a target is missing, unless it has pruned them or its policy lets them
-expire. With a configuration it takes them from any copy; to read an
-encrypted one, give recovery.key with --key.
+A new target gets the newest chain. From then on, it gets each chain that
+its policy retains, also after an outage. --all sends the earlier history
+too, and the retained chains that a prune has removed. With a configuration
+it takes them from any copy; to read an encrypted one, give recovery.key
+with --key.
 
 A target that is missing increments which this repository does not have
 continues with a full backup. If there is none that it can take, ship exits
@@ -146,9 +147,10 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 		return nil, err
 	}
 	a := &auditor.Runner{DB: o.DB, Repo: repo, Targets: o.DB.Targets, Blobs: hints.LastBlobLook(ctx, repo).Directory,
-		To: to, Retries: true, Policy: auditPolicy(&o.Common)}
+		To: to, Retries: true, Policy: policiesOf(&o.Common, o.pruneTargets), Patches: o.patches}
 	a.BackedUp(nil)
 	a.Shipped(results, err)
+	defer older.fillGaps(ctx, a)
 	defer a.Turn(ctx)
 	if auditor.MayBeDamage(err) && a.Turn(ctx) {
 		if results, err = ship(ctx, out, shipment); results == nil {

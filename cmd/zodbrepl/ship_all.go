@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -8,14 +9,15 @@ import (
 	"sync"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/health/reserve"
 	"zodbrepl/internal/repo/backfill"
 	"zodbrepl/transport"
@@ -30,17 +32,31 @@ type olderChains struct {
 	to   transport.Options
 }
 
-// policyOf returns what a target retains. Without prune-targets, the keep settings are only those of the repository.
-func (o *shipOptions) policyOf(target site.Address) backfill.Policy {
-	for _, where := range []site.Address{target, target.Among(o.DB.Configured.Targets...)} {
-		if keep, _ := transport.KeepOf(where.String()); keep != (retention.Keep{}) { // the URL was checked
-			return keep.Retains
-		}
+// policyOf returns what a target retains.
+func (o olderChains) policyOf(target site.Address) placement.Policy {
+	return policiesOf(&o.Common, o.pruneTargets)(target, true).OfShip
+}
+
+// fillGaps sends each copy the chains that the audit finds it to miss. With --all it tries every known gap, also that
+// of the repository, with the key of the command line.
+func (o olderChains) fillGaps(ctx context.Context, a *auditor.Runner) {
+	if !o.all {
+		a.Fill(ctx)
+		return
 	}
-	if !o.pruneTargets {
-		return nil
+	if o.DB.Configured.Repository.Name == "" { // the targets have the key of the command line
+		a.FillFrom(ctx, nil)
+		return
 	}
-	return backfill.Policy(auditPolicy(&o.Common)(target))
+	var opened []backend.Place
+	a.FillFrom(ctx, func(where site.Address) []backend.Place {
+		donors := o.openDonors(ctx, cmp.Or(where, o.DB.Repository))
+		opened = append(opened, donors...)
+		return donors
+	})
+	for _, d := range opened {
+		d.Close()
+	}
 }
 
 func (o olderChains) space() *reserve.Guard {
@@ -109,7 +125,7 @@ func (o olderChains) sendTo(ctx context.Context, target site.Address, r *transpo
 	}
 	slices.Sort(r.Unsent)
 	for _, unread := range res.Unread {
-		o.warnOfUnread(target, unread)
+		o.warnOfUnread(target, unread.Err)
 	}
 	if len(res.Unsent) > 0 { // they include a failure of the target
 		return o.reportUnsent(target, res.Unsent)
@@ -136,9 +152,12 @@ func (o olderChains) warnOfUnread(target site.Address, err error) {
 		"err", err, "next", fault.Next(err))
 }
 
-// openDonors opens the repository, and with a configuration the other copies of the site.
+// openDonors opens the copies besides one: the repository, and with a configuration the others of the site.
 func (o olderChains) openDonors(ctx context.Context, target site.Address) []backend.Place {
-	donors := []backend.Place{o.repo}
+	var donors []backend.Place
+	if !target.Is(o.DB.Repository) {
+		donors = append(donors, o.repo)
+	}
 	if o.DB.Configured.Repository.Name == "" {
 		return donors
 	}

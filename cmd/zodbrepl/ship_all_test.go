@@ -261,8 +261,6 @@ func TestShipAllLeavesASoundTargetWhereverItIsStopped(t *testing.T) {
 			log := func() *history.Log { return repository.ReadLog(backend.Dir(s.dir)) }
 			remembered := log().Sight(t.Context(), history.Line{}, history.Hint{}).Hint()
 			s.use("OLD", "WRITE")
-			s.run(0, "backup")
-			head := log().Sight(t.Context(), history.Line{}, history.Hint{}).Hint().Head
 
 			var crashed []string // the target as a kill leaves it
 			ctx := crashpoint.With(t.Context(), func(at string) {
@@ -271,6 +269,8 @@ func TestShipAllLeavesASoundTargetWhereverItIsStopped(t *testing.T) {
 					require.NoError(t, os.CopyFS(crashed[len(crashed)-1], os.DirFS(s.dir)))
 				}
 			})
+			require.Zero(t, runUntil(ctx, []string{"zodbrepl", "backup"}, t.Output(), t.Output())) // it fills the gaps
+			head := log().Sight(t.Context(), history.Line{}, history.Hint{}).Hint().Head
 			require.Zero(t, runUntil(ctx, []string{"zodbrepl", "ship", "--all"}, t.Output(), t.Output()))
 			require.Greater(t, len(crashed), 5)
 			s.requireQuiet()

@@ -106,7 +106,7 @@ func (o *verifyOptions) wholeSite(out *ui.Console) (s *siteCheck, err error) {
 		}
 		s.Site = auditor.OpenSite(o.DB, repo, targets, to)
 		s.MayWrite = audit.BacksUpInto(repo)
-		auditPolicy(&o.Common).Apply(s.Site, o.DB.Repository, targets)
+		configuredPolicies(&o.Common).Apply(s.Site, o.DB.Repository, targets)
 	}
 	if s.Blobs = o.DB.Configured.Blobs; s.Blobs == "" && st.Blobs != nil {
 		s.Blobs = st.Blobs.Directory

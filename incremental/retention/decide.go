@@ -49,6 +49,7 @@ func (p *prune) decide(ctx context.Context, held map[repository.Stamp][]string) 
 		return err
 	}
 	kept, needs := p.kept(), p.neededByOrphans()
+	isIncomplete := p.holes.incomplete(p.named)
 	var good history.Name // the oldest chain with good records of a damaged one that stays; zero: there is none
 	for i, c := range slices.Backward(p.chains) {
 		digest := p.digestOf(c)
@@ -77,6 +78,9 @@ func (p *prune) decide(ctx context.Context, held map[repository.Stamp][]string) 
 			if pin.chain == c.Stamp {
 				because(pin.reason(), pin.increments)
 			}
+		}
+		if isIncomplete[c.Stamp] && cuts() {
+			because("beginning of a retained chain", count)
 		}
 		for _, o := range p.orphans {
 			if o.stays != "" && o.of == c.Stamp {

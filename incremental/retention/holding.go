@@ -247,7 +247,7 @@ func store(ctx context.Context, log *slog.Logger, place backend.Place, record ho
 func warnOfHolds(log *slog.Logger, place backend.Source, record holds.Record, objections []holds.Objection) {
 	for i, h := range record.Show(place.String()) {
 		objection := slices.IndexFunc(objections, func(o holds.Objection) bool {
-			return o.Kind == h.Kind && o.Subject == h.Subject
+			return o.Kind == h.Kind && o.Subject == h.Subject && o.Err != nil
 		})
 		switch kind, isDamage := strings.CutPrefix(h.Reason, "unrepaired "); {
 		case h.Reason == holds.AnotherCopy && objection >= 0:

@@ -1,6 +1,7 @@
 package retention
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -61,6 +62,10 @@ func findPins(ctx context.Context, repo *repository.Repository, chains []reposit
 		if at.Absence == repository.GivenUp {
 			continue
 		}
+		// The rest of its chain may be on its way from another copy.
+		if i := slices.IndexFunc(chains, func(c repository.Chain) bool { return c.Stamp == m.Chain }); i >= 0 {
+			pins = append(pins, pin{m, m.Chain, len(chains[i].Increments)})
+		}
 		// Only its content shows what an increment without an entry has. So every one stays that was made later.
 		mayHave := func(inc repository.Increment) bool {
 			return inc.Entry == nil && inc.Stamp.Time().After(m.TID.Time().Add(-clockSkew))
@@ -93,6 +98,7 @@ func (p *prune) pinNames(ctx context.Context) error {
 			pin.increments = 1 + slices.IndexFunc(c.Increments, func(inc repository.Increment) bool {
 				return inc.Entry.Data.LastTID >= pin.TID
 			})
+			pin.increments = cmp.Or(pin.increments, len(c.Increments)) // the chain does not reach the name yet
 		}
 		n := len(c.Increments)
 		for n > pin.increments && !listsBlobOf(ctx, p.repo.Source(), c.Increments[n-1], pin) {

@@ -22,6 +22,7 @@ func (p *prune) plan(ctx context.Context) error {
 	p.chains = nil
 	p.orphans = nil
 	p.holds = nil
+	p.holes = holes{}
 	if p.removal = (removal{place: p.removal.place, log: p.Log}); len(p.digests) > 0 {
 		runtime.GC() // the new listings come faster than the collector notices that the old plan is gone
 	}
@@ -69,6 +70,9 @@ func (p *prune) judge(ctx context.Context) error {
 	}
 	if err == nil {
 		err = p.pinNames(ctx)
+	}
+	if err == nil {
+		p.holes, err = findHoles(ctx, p.repo, p.past, p.Keep, p.Site)
 	}
 	if err == nil {
 		p.sizes, err = p.repo.SizesWithoutEntry(ctx, p.chains)

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/holds"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/sys/clock"
@@ -43,6 +44,8 @@ type Options struct {
 	KnownDamage []finding.Finding
 	// Veto is asked before anything is removed, without the lock; not with DryRun or IgnoreDamage. nil: there is none.
 	Veto Veto
+	// Site has what the other copies know of the chains; nil: nothing.
+	Site placement.Site
 	// DropNames are names of moments to drop first, or their ids. Without anything else to do, nothing is removed.
 	DropNames []string
 	DryRun    bool
@@ -119,6 +122,7 @@ func Prune(ctx context.Context, place backend.Place, o Options) (res Result, err
 	}
 	if err == nil {
 		p.report(ctx, place)
+		err = p.holes.giveUp(ctx, p, place)
 	}
 	if err == nil && o.Local != "" && !o.DryRun {
 		hints.Retentions.Succeeded(ctx, o.Local, now, time.Since(started), isNews)
@@ -295,6 +299,7 @@ type prune struct {
 	named   []repository.NamedMoment
 	pins    []pin
 	forks   []fork
+	holes   holes
 	dropped []string         // ids of the names that this run drops
 	inLog   int              // index of the newest chain that the log names; -1: none
 	keep    []int            // how many increments stay of each

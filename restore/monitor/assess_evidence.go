@@ -21,6 +21,7 @@ func (a *assessment) assessEvidence(c Copy) {
 	if c.Unknown || c.Problem != "" { // that is graver, and the probable cause
 		return
 	}
+	a.assessGap(c.Where, e.present.Gap)
 	audit, verify := triage.Unexamined(a.auditCommand()), triage.Unexamined(fault.Run("verify"))
 	if failure := e.present.Failure; failure != "" {
 		a.Add(audit, c.Where, "%s: the last audit has failed: %s", c.Where, failure)
@@ -31,6 +32,22 @@ func (a *assessment) assessEvidence(c Copy) {
 		a.Add(verify, c.Where, "%s: the last verification has failed: %s", c.Where, failure)
 	} else if a.isOverdue(a.limits.CopyVerified, c.Verified, c.PartlyVerified, a.lastVerifyTurn(c), c.newSince()) {
 		a.Add(verify, c.Where, "%s has not been verified %s", c.Where, sinceOrYet(c.Verified))
+	}
+}
+
+// gapPatience is how long retained chains may be on their way to a copy without a warning.
+const gapPatience = 36 * time.Hour
+
+// assessGap reports the retained chains that a copy is missing. A former master has no audit that would end that.
+func (a *assessment) assessGap(where string, gap auditstate.Gap) {
+	if !gap.Exists() || a.isStandby() {
+		return
+	}
+	kind, chains := triage.Gap(where, gap.NeedsKey, gap.NeedsSpace), fault.Count(gap.Count, "retained chain")
+	if gap.Problem != "" {
+		a.Add(kind, where, "%s is missing %s that another copy has: %s", where, chains, gap.Problem)
+	} else if a.now.Sub(gap.Since) > gapPatience {
+		a.Add(kind, where, "%s is missing %s that another copy has, since %s", where, chains, fault.Time(gap.Since))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/repo/catalog"
 )
 
 // The warnings among the healings of a copy end here. If a record cannot be removed, the next round tries again.
@@ -23,7 +24,7 @@ func (st *settler) endLosses(ctx context.Context, s *survey) {
 			lost = append(lost, was)
 		}
 	}
-	expired := st.expired(ctx, s, lost)
+	expired := st.expired(ctx, s.Catalog, lost)
 	_ = st.of.EndHealings(ctx, func(h auditstate.Healing) bool {
 		was, ok := lostChain(h)
 		isBack := was.Last != history.Ref{} && s.hasEntry(ctx, was.Last.Name)
@@ -61,14 +62,11 @@ func (r *run) hasOutlived(ctx context.Context, loss time.Time) bool {
 	if r.now.Sub(loss).Abs() >= auditstate.Window {
 		return true
 	}
-	repo, err := repository.Open(ctx, r.Repository)
-	if err != nil {
+	c, err := catalog.Open(ctx, r.Repository)
+	if err != nil || len(c.Stored) == 0 {
 		return false
 	}
-	p, ok := r.recoveryPoints(ctx, repo)
-	if !ok || len(p.chains) == 0 {
-		return false
-	}
-	refilled := min(repository.StampAt(loss), p.chains[0])
-	return p.hasExpired(repository.StampAt(refilled.Time().Add(-time.Second)), false)
+	refilled := min(repository.StampAt(loss), c.Stored[0].Stamp)
+	last := auditstate.Reach{Stamp: repository.StampAt(refilled.Time().Add(-time.Second))}
+	return len(r.expired(ctx, c, []auditstate.Reach{last})) > 0
 }

@@ -3,7 +3,8 @@
 //
 // Site.Turn compares names, sizes, storage classes and a sample of locks. Site.Read compares hashes. Both work in
 // rounds that several runs share, and keep their progress in package auditstate. Live does the first for the blob
-// directory of a master or a standby.
+// directory of a master or a standby. Site.Fill sends the chains that a copy has never had, and that package placement
+// says it should have.
 //
 // Promises:
 //
@@ -15,8 +16,8 @@
 // The types, by job. Each holds only types that are listed before it:
 //
 //	context        scope
-//	gather facts   survey, examiner
-//	restore        donorPool, healingSpace, restorer
+//	gather facts   survey, examiner, Records
+//	restore        donorPool, healingSpace, restorer, filler
 //	decide         election, assessment, reporter
 //	take a turn    settler, lockSampler, and then run for a round or expiryCheck for a prune
 package audit
@@ -28,6 +29,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/health/reserve"
 )
 
@@ -50,8 +52,9 @@ type Copy struct {
 	Err   error  // why it cannot be opened: Place then only gives its name
 	// IsRemembered: only an earlier shipment names it, and neither the settings nor the command.
 	IsRemembered bool
-	// Policy returns its retention, or nil if that is unknown. It may be nil itself.
-	Policy func() Retains
+	// Policies returns its retention. nil: this host does not decide which chains the copy has.
+	Policies     func() placement.Policies
+	TakesPatches bool
 
 	isFollowed bool // see Followed
 }
@@ -76,10 +79,11 @@ type Result struct {
 	Files, Bytes int64 // that were read
 	Downloaded   int64 // by Read: Bytes, and the listings, entries and blob lists
 	Healed       int
-	IsComplete   bool  // the round has ended
-	IsWhole      bool  // this run has read all of it
-	Damage       error // that is left
-	Failure      error // why the copy could not be examined
+	IsComplete   bool     // the round has ended
+	IsWhole      bool     // this run has read all of it
+	Damage       error    // that is left
+	Filling      *Filling // for Site.Fill; nil: there is no reason
+	Failure      error    // why the copy could not be examined
 }
 
 // ErrUnused is a kind of the failure for a copy that has never had a backup. It is not recorded: check reports that.

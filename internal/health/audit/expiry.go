@@ -9,13 +9,13 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/health/heal"
 	"zodbrepl/internal/health/holds"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/clock"
 )
@@ -27,6 +27,9 @@ type Expiry struct {
 	Last history.Name // the newest entry that goes
 	// IsRetained: the policy of the other copy retains more. Then all is read there, and a failure is an objection.
 	IsRetained bool
+	// IsOfShipment: the prune follows a shipment to the other copy. Without a policy, that copy then retains all
+	// chains.
+	IsOfShipment bool
 }
 
 // The limits for a copy that is not known to retain more. Tests change them.
@@ -46,7 +49,7 @@ func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objections error) 
 	if point := x.of.MissingMount(ctx); point != "" && e.IsRetained { // what the path shows is on another disk
 		why := fault.New(nil, "%s is not mounted", x.Place).
 			Remedy("mount %s, then on the master: %s", fault.Quote(point), fault.Run("ship"))
-		return x.lagsAt(x.of.UnmountedAt(ctx), why)
+		return x.lags(ctx, e, unmountedStock(ctx, x.of), why)
 	}
 	defer x.settler.restorer.reportHealing(ctx)
 	last, err := x.readExpiring(ctx, e)
@@ -59,15 +62,36 @@ func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objections error) 
 		return x.objectUnexamined(ctx, e, err)
 	}
 
-	var head history.Name
+	var stock placement.Copy
 	if last.Catalog != nil {
-		head = last.Past.Head.Name
+		stock = x.stock(ctx, last.Catalog, nil)
+		stock.Chains = append(stock.Chains, auditstate.ChainsOf(last.vanished)...) // lost has those
 	}
-	if !e.IsRetained || last.Catalog != nil && head.Compare(e.Last) >= 0 {
-		return lost
+	var why error // the audit is about to fill a gap, so that needs no warning
+	if last.Catalog == nil || last.Past.Head.Compare(e.Last) < 0 || x.record.Gap.Problem != "" || !e.IsOfShipment {
+		why = fault.New(nil, "%s has not received them yet", x.Place).Remedy("on the master: %s", fault.Run("ship"))
 	}
-	lags := fault.New(nil, "%s has not received them yet", x.Place).Remedy("on the master: %s", fault.Run("ship"))
-	return errors.Join(lost, x.lagsAt(head, lags))
+	return errors.Join(lost, x.lags(ctx, e, stock, why))
+}
+
+// Await is Outlive for a copy that has failed to answer. It holds the chains that the copy is not known to have.
+func (s Site) Await(ctx context.Context, c Copy, e Expiry, failure error) (objections error) {
+	return s.newScope(c, auditstate.Present).awaits(ctx, e, failure)
+}
+
+// awaits takes the chains of an unreachable copy from the records. One that answers, and is empty or unreadable, is
+// not known to have any.
+func (sc *scope) awaits(ctx context.Context, e Expiry, failure error) error {
+	var stock placement.Copy
+	if errors.Is(failure, fault.Unreachable) {
+		stock = sc.recordedStock(ctx)
+	}
+	return sc.lags(ctx, e, stock, sc.unexamined(failure))
+}
+
+func (sc *scope) unexamined(failure error) error {
+	return fault.New(nil, "%s cannot be examined: %s", sc.Place, fault.Line(failure)).
+		Remedy("correct that, then on the master: %s", fault.Run("ship"))
 }
 
 // expiryCheck examines and heals a copy before a prune of another one, and makes its objections.
@@ -79,29 +103,14 @@ type expiryCheck struct {
 
 // objectUnexamined returns the objections of a copy whose examination has failed.
 func (x *expiryCheck) objectUnexamined(ctx context.Context, e Expiry, failure error) error {
-	why := fault.New(nil, "%s cannot be examined: %s", x.Place, fault.Line(failure)).
-		Remedy("correct that, then on the master: %s", fault.Run("ship"))
-	var all []error
+	objections := x.awaits(ctx, e, failure)
 	if len(x.settler.examiner.doubts) > 0 {
-		all = append(all, x.needs(nil, why))
+		objections = errors.Join(x.needs(nil, x.unexamined(failure)), objections)
 	}
-	if e.IsRetained {
-		var head history.Name // a copy that answers, and is empty or unreadable, is not known to have anything
-		if errors.Is(failure, fault.Unreachable) {
-			head = hints.OfTarget(ctx, x.Repository, x.Place.String()).Log.Head.Name
-		}
-		all = append(all, x.lagsAt(head, why))
-	}
-	if all == nil {
+	if objections == nil {
 		x.Log.Info("a copy was not examined before a prune", "repository", x.Place, "err", failure)
 	}
-	return errors.Join(all...)
-}
-
-// lagsAt returns the objection of a copy that is known to have the entries up to head.
-func (x *expiryCheck) lagsAt(head history.Name, why error) error {
-	return &holds.Objection{Err: why,
-		Cause: holds.Cause{Kind: holds.Lag, Reason: holds.AnotherCopy, Subject: x.Place.String(), Has: head}}
+	return objections
 }
 
 // needs returns the objection of a copy that has lost some files, or with nil any of those that exist now.

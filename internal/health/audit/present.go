@@ -57,8 +57,11 @@ func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 	r.isRetry = o.Retries
 	isEarly := o.IsAsked || r.isSuspected && o.Suspicion != r.record.Suspicion ||
 		r.record.IsPostponed && r.of.MissingMount(ctx) == ""
+	if r.isGapDue(o) {
+		r.Filling = &Filling{}
+	}
 	if !isEarly && !r.isDue(o) {
-		return Result{}
+		return r.Result
 	}
 	if r.isSuspected && !c.IsOwn && s.CompareEntries(ctx, c) && BacksUpInto(s.Repository) { // the source comes first
 		own := Copy{Place: s.Repository, Dir: string(s.Repository), IsOwn: true}
@@ -88,6 +91,13 @@ func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
 		r.Log.Log(ctx, level, "a copy could not be audited", "repository", r.Place, "err", res.Failure)
 	}
 	return res
+}
+
+// isGapDue reports whether chains that were left on their way are to be tried again.
+func (r *run) isGapDue(o Occasion) bool {
+	retry := r.record.Gap.Retry
+	wasClockSetBack := retry.After(r.now.Add(2 * Retry))
+	return !retry.IsZero() && (o.Retries || !r.now.Before(retry) || wasClockSetBack)
 }
 
 func (r *run) isDue(o Occasion) bool {
@@ -195,7 +205,6 @@ func (r *run) period(began time.Time) time.Duration {
 // begin examines all but the blobs.
 func (r *run) begin(ctx context.Context) (*inventory, error) {
 	r.of.Renew(ctx)
-	r.settler.restorer.planRefill(ctx)
 	s, err := r.settler.settleSuspects(ctx, r.findings.All())
 	if err != nil {
 		return nil, err
@@ -207,6 +216,10 @@ func (r *run) begin(ctx context.Context) (*inventory, error) {
 		}
 		dir := &inv.Dirs[b.OID%blobDirs]
 		*dir, inv.Count = append(*dir, sizedBlob{uint64(b.OID), uint64(b.TID), uint64(b.Size)}), inv.Count+1
+	}
+	mayFill := r.Policies != nil && s.Catalog != nil && !s.hasOtherEnd && !s.isOtherDisk
+	if mayFill && len(s.vanished) == 0 { // else healing comes first
+		r.Filling = &Filling{stock: new(r.stock(ctx, s.Catalog, nil))}
 	}
 	r.unlocked = r.lockSampler().sampleLocks(ctx, s)
 	if s.Catalog != nil && backend.AbilitiesOf(r.Place).Has(backend.StoresObjects) {

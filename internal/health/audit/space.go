@@ -32,6 +32,11 @@ type spacePlan struct {
 }
 
 func newSpace(sc *scope, pool *donorPool) *healingSpace {
+	plan := spacePlan{putOff: map[string]int64{}}
+	return &healingSpace{scope: sc, pool: pool, guard: sc.reserveGuard(), spacePlan: plan}
+}
+
+func (sc *scope) reserveGuard() *reserve.Guard {
 	site := sc.Reserve
 	site.Newest = sc.Repository
 	site.Blobs = cmp.Or(site.Blobs, sc.Blobs)
@@ -39,7 +44,7 @@ func newSpace(sc *scope, pool *donorPool) *healingSpace {
 	for _, c := range sc.Copies {
 		site.Copies = append(site.Copies, c.Dir)
 	}
-	return &healingSpace{scope: sc, pool: pool, guard: site.Guard(), spacePlan: spacePlan{putOff: map[string]int64{}}}
+	return site.Guard()
 }
 
 // plan moves the files of the newest chain to the front. They are urgent only if all of them can be restored:

@@ -81,7 +81,7 @@ func (ex *examiner) survey(ctx context.Context, each func(*survey, heal.File)) (
 	}
 	s.note(s.Catalog)
 	for _, chain := range repository.ByChain(s.Past.Increments) {
-		if first, last := chain[0].Stamp, chain[len(chain)-1].Stamp; s.isKilled(chain) {
+		if first, last := chain[0].Stamp, chain[len(chain)-1].Stamp; isKilled(s.Repo, chain) {
 			s.problems = slices.DeleteFunc(s.problems, func(p repository.Problem) bool {
 				return first <= repository.StampOf(p.File) && repository.StampOf(p.File) <= last
 			})
@@ -192,7 +192,7 @@ func (s *survey) parts(ctx context.Context) iter.Seq2[part, error] {
 			return
 		}
 		for _, chain := range slices.Backward(repository.ByChain(s.Past.Increments)) {
-			if !s.isKilled(chain) && !yield(s.chain(ctx, chain)) {
+			if !isKilled(s.Repo, chain) && !yield(s.chain(ctx, chain)) {
 				return
 			}
 		}
@@ -208,10 +208,10 @@ func (s *survey) parts(ctx context.Context) iter.Seq2[part, error] {
 
 // isKilled reports whether the real repozo -k has removed a chain, which leaves its entries: the oldest data file is a
 // later full backup with repozo's index.
-func (s *survey) isKilled(chain []repository.Increment) bool {
-	files := s.Repo.Files()
+func isKilled(repo *repository.Repository, chain []repository.Increment) bool {
+	files := repo.Files()
 	return len(files) > 0 && files[0].Kind == history.Full && files[0].Stamp > chain[len(chain)-1].Stamp &&
-		s.Repo.Has(string(files[0].Stamp)+".index") && !s.Repo.Has(repository.DatName(chain[0].Stamp))
+		repo.Has(string(files[0].Stamp)+".index") && !repo.Has(repository.DatName(chain[0].Stamp))
 }
 
 // zeros returns the entries that begin the epochs.

@@ -47,7 +47,8 @@ func (ex *examiner) findVanished(ctx context.Context, s *survey) error {
 		last, stamp := chain[len(chain)-1].Entry, chain[0].Stamp
 		is := auditstate.Reach{Chain: last.Data.Chain, Last: last.Ref(), Zero: zeros[last.Epoch], Stamp: stamp}
 		isKept := slices.ContainsFunc(reaches, func(was auditstate.Reach) bool { return was.Chain == is.Chain })
-		if !isKept && !slices.Contains(s.troubled, stamp) && !s.isKilled(chain) && s.size(is.Last.Path()) != absent {
+		isSound := !slices.Contains(s.troubled, stamp) && !isKilled(s.Repo, chain)
+		if !isKept && isSound && s.size(is.Last.Path()) != absent {
 			reaches = append(reaches, is)
 			hasGained = hasGained || isUnknownAmong(known, is)
 		}
@@ -59,11 +60,14 @@ func (ex *examiner) findVanished(ctx context.Context, s *survey) error {
 	if isOtherDisk {
 		notMissed = slices.Clone(s.vanished)
 	} else if len(s.problems) == 0 { // else a retained chain may need the vanished one
-		notMissed = ex.expired(ctx, s, s.vanished)
+		notMissed = ex.expired(ctx, s.Catalog, s.vanished)
 	}
 	isNotMissed := func(was auditstate.Reach) bool { return slices.Contains(notMissed, was) }
 	s.vanished = slices.DeleteFunc(s.vanished, isNotMissed)
 	reaches = slices.DeleteFunc(reaches, isNotMissed)
+	if len(notMissed) > 0 && !isOtherDisk && ex.Policies().OfShip == nil {
+		_ = ex.of.NoteDeleted(ctx, notMissed, reaches) // after a failure they may be sent again
+	}
 	_ = s.memos.ReplaceReaches(ctx, known, reaches) // a full disk must not stop a prune; the known ones then stay
 
 	if len(s.vanished) > 0 && ex.of.MissingMount(ctx) != "" { // they must not fill the disk below

@@ -27,19 +27,19 @@ const maxAway = 32
 
 // AwayDisks returns the disks that are away from the path of the copy, the one with the oldest log first.
 func (o Of) AwayDisks(ctx context.Context) []Away {
-	_, away, _ := o.readReaches(ctx) // Reaches reports the error
-	return away
+	found, _ := o.readReaches(ctx) // Reaches reports the error
+	return found.away
 }
 
-// UnmountedAt returns the last entry of the disk that belongs at a missing mount point, or zero if that is unknown.
-// The directory below a mount point is set aside without chains.
-func (o Of) UnmountedAt(ctx context.Context) history.Name {
+// Unmounted returns the disk that belongs at a missing mount point, or the zero value if that is unknown. The
+// directory below a mount point is set aside without chains.
+func (o Of) Unmounted(ctx context.Context) Away {
 	for _, a := range slices.Backward(o.AwayDisks(ctx)) {
 		if len(a.Chains) > 0 {
-			return a.Head.Name
+			return a
 		}
 	}
-	return history.Name{}
+	return Away{}
 }
 
 // Exchange is for a target whose log had reached left, and now ends before that, with found; zero: it has no log. It
@@ -51,10 +51,11 @@ func (o Of) UnmountedAt(ctx context.Context) history.Name {
 //
 //	"disk set aside"   the records of the former disk, both in force and set aside
 func (o Of) Exchange(ctx context.Context, left, found history.Ref) (isKnown bool, _ error) {
-	chains, away, err := o.readReaches(ctx)
+	records, err := o.readReaches(ctx)
 	if err != nil {
 		return false, err
 	}
+	chains, away := records.reaches, records.away
 	var back Away
 	if i := slices.IndexFunc(away, func(a Away) bool { return a.Head == found }); i >= 0 {
 		back, isKnown = away[i], true

@@ -80,7 +80,7 @@ func (o Of) NoteMounted(ctx context.Context, now diskspace.Mount) error {
 	return o.EndHealings(ctx, func(h Healing) bool { return h.MissingMount != "" && now.Has(h.MissingMount) })
 }
 
-// NoteRefilling records that the reaches of an emptied repository have the chains that it gets from its targets.
+// NoteRefilling records that an emptied repository gets its earlier chains from its targets.
 func (o Of) NoteRefilling(ctx context.Context) error {
 	all := read[[]Healing](ctx, o, healedExt)
 	for i, h := range all {

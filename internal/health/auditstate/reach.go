@@ -36,7 +36,7 @@ const (
 	maxReach = 16 << 20 // bytes of an Away
 )
 
-// encode returns the file of a Reach or an Away.
+// encode returns the file of a Reach, an Away or a deletion.
 func (o Of) encode(r any) (name string, content []byte) {
 	content, _ = json.Marshal(r) // it has only numbers and strings
 	return o.File(fmt.Sprintf("%s%.16x", reachExt, sha256.Sum256(content))), content
@@ -44,11 +44,18 @@ func (o Of) encode(r any) (name string, content []byte) {
 
 // Reaches returns the known ones, the oldest first. It removes those that are damaged, so that they are noted again.
 func (o Of) Reaches(ctx context.Context) ([]Reach, error) {
-	all, _, err := o.readReaches(ctx)
-	return all, err
+	found, err := o.readReaches(ctx)
+	return found.reaches, err
 }
 
-func (o Of) readReaches(ctx context.Context) (all []Reach, away []Away, _ error) {
+// reachFiles are the contents of the files that are named by their hashes.
+type reachFiles struct {
+	reaches []Reach
+	away    []Away
+	deleted []deletion
+}
+
+func (o Of) readReaches(ctx context.Context) (found reachFiles, _ error) {
 	files, err := dirlimit.ListIfAny(ctx, o.Repository, Dir)
 	prefix := o.File(reachExt)
 	for _, f := range files {
@@ -58,15 +65,21 @@ func (o Of) readReaches(ctx context.Context) (all []Reach, away []Away, _ error)
 		}
 		var r Reach
 		var a Away
+		var d deletion
 		b, unread := backend.ReadSmall(ctx, o.Repository, name, maxReach)
-		_, _ = json.Unmarshal(b, &r), json.Unmarshal(b, &a) // the name shows damage
+		for _, form := range []any{&r, &a, &d} {
+			_ = json.Unmarshal(b, form) // the name shows damage
+		}
+		asDeletion, _ := o.encode(d)
 		asReach, _ := o.encode(r)
 		asAway, _ := o.encode(a)
 		switch {
 		case name == asReach:
-			all = append(all, r)
+			found.reaches = append(found.reaches, r)
 		case name == asAway:
-			away = append(away, a)
+			found.away = append(found.away, a)
+		case name == asDeletion:
+			found.deleted = append(found.deleted, d)
 		case unread == nil, errors.Is(unread, fault.Corrupt):
 			_ = o.Repository.Remove(ctx, name)
 		case !errors.Is(unread, fs.ErrNotExist): // else a later one has replaced it
@@ -74,9 +87,9 @@ func (o Of) readReaches(ctx context.Context) (all []Reach, away []Away, _ error)
 				Remedy("check the owner, the permissions and the disk of %s", o.Repository.Path(name))
 		}
 	}
-	slices.SortStableFunc(all, func(a, b Reach) int { return a.Last.Compare(b.Last.Name) })
-	slices.SortStableFunc(away, func(a, b Away) int { return a.Head.Compare(b.Head.Name) })
-	return all, away, err
+	slices.SortStableFunc(found.reaches, func(a, b Reach) int { return a.Last.Compare(b.Last.Name) })
+	slices.SortStableFunc(found.away, func(a, b Away) int { return a.Head.Compare(b.Head.Name) })
+	return found, err
 }
 
 // ReplaceReaches adds the new ones, and then removes those that are only in was. A crash leaves, at the point:

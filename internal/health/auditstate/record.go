@@ -71,6 +71,7 @@ type Record struct {
 	Forgotten time.Time `json:"former_audit_at,omitzero"`
 	// FirstPoints has the first recovery point of each of a bucket's oldest chains, which saves status a request.
 	FirstPoints map[repository.Stamp]time.Time `json:"first_points,omitempty"`
+	Gap         Gap                            `json:"gap,omitzero"`
 }
 
 // Round is an unfinished examination of a whole copy.

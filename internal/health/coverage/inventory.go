@@ -13,7 +13,14 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/repo/catalog"
+)
+
+// A released field of package monitor has these types by these names.
+type (
+	Policies = placement.Policies
+	Retains  = placement.Policy
 )
 
 // Inventory has the chains of one copy. Begin starts it, and FromRecords completes it, or else Finish
@@ -53,6 +60,14 @@ func Begin(ctx context.Context, src backend.Source) *Inventory {
 
 func unpruned(l history.Listing) []history.Name {
 	return slices.DeleteFunc(l.Entries, func(n history.Name) bool { return n.Number == 0 || l.Removed(n) })
+}
+
+// parts returns the chains for package placement.
+func (v *Inventory) parts() (all []placement.Chain) {
+	for _, c := range v.chains {
+		all = append(all, placement.Chain{Stamp: c.stamp, Deltas: c.deltas, Unlisted: c.unlisted})
+	}
+	return all
 }
 
 // Count returns the number of chains.
@@ -182,12 +197,8 @@ func (v *Inventory) FromRecords(ctx context.Context, of auditstate.Of) {
 		return
 	}
 
-	for _, r := range known {
-		deltas := r.Last.Number
-		if r.Last.Epoch == r.Chain.Epoch {
-			deltas -= r.Chain.Number
-		}
-		v.chains = append(v.chains, chain{stamp: r.Stamp, unlisted: deltas})
+	for _, c := range auditstate.ChainsOf(known) {
+		v.chains = append(v.chains, chain{stamp: c.Stamp, unlisted: c.Unlisted})
 	}
 	v.Oldest = audit.FirstPoints[known[0].Stamp]
 	if v.Oldest.IsZero() {

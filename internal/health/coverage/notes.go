@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/placement"
 )
 
 // Note is advice about a copy that is no problem of check.
@@ -35,7 +36,7 @@ func newNote(kind string, about backend.Source, message string, step fault.Step)
 // Copy is a repository or a target whose inventory is known.
 type Copy struct {
 	*Inventory
-	Policies
+	placement.Policies
 	Local    backend.Dir // "": it is encrypted, or on another host
 	Since    time.Time   // when this host began to use it; zero: long ago
 	HasHolds bool
@@ -67,61 +68,68 @@ func (s Site) Notes(ctx context.Context) (notes []Note) {
 	return notes
 }
 
-func (s Site) isNamed(stamp repository.Stamp) bool {
-	return slices.ContainsFunc(s.names, func(n repository.NamedMoment) bool { return n.Chain == stamp })
+// decide returns the verdicts about a copy under a policy, as of a time.
+func (s Site) decide(c Copy, policy placement.Policy, known []placement.Chain, at time.Time) []placement.Verdict {
+	stock := placement.Copy{Chains: upTo(c.parts(), at), Policy: policy, GivenUp: c.pruned.Pruned}
+	return placement.Decide(stock, placement.Known{Chains: upTo(known, at), Names: s.names, Now: at})
 }
 
-// olderChainsFor returns a note if ship --all would give a target older chains.
-func (s Site) olderChainsFor(ctx context.Context, target Copy) []Note {
-	readable, sealed := s.offered(ctx, target)
-	if target.OfShip != nil && len(readable)+len(sealed) > 0 {
-		all := union(s.Copies)
-		retained, _ := verdicts(all, target.OfShip, s.Now.Add(day)) // stamps may be a little ahead
-		isUnwanted := func(stamp repository.Stamp) bool {
-			return !slices.Contains(retained, stamp) && !s.isNamed(stamp)
+// upTo returns chains without their recovery points after a time.
+func upTo(chains []placement.Chain, at time.Time) (earlier []placement.Chain) {
+	for _, c := range chains {
+		n, _ := slices.BinarySearch(c.Deltas, at.Unix()+1)
+		c.Deltas = c.Deltas[:n]
+		if !c.Stamp.Time().After(at) {
+			earlier = append(earlier, c)
 		}
-		readable = slices.DeleteFunc(readable, isUnwanted)
-		sealed = slices.DeleteFunc(sealed, isUnwanted)
 	}
-	count := int64(len(readable) + len(sealed))
-	if count == 0 {
+	return earlier
+}
+
+// olderChainsFor returns a note if a target surely retains older chains that it has neither got nor given up.
+func (s Site) olderChainsFor(ctx context.Context, target Copy) []Note {
+	isOffered, isReadable := map[repository.Stamp]bool{}, map[repository.Stamp]bool{}
+	var known []placement.Chain
+	for _, donor := range s.Copies {
+		known = append(known, donor.parts()...)
+		for _, r := range s.offeredBy(ctx, donor, target) {
+			known = append(known, placement.Chain{Stamp: r.Stamp, Full: r.Chain})
+			isOffered[r.Stamp] = true
+			isReadable[r.Stamp] = isReadable[r.Stamp] || !backend.AbilitiesOf(donor.src).Has(backend.IsSealed)
+		}
+	}
+	if len(isOffered) == 0 {
 		return nil
 	}
 
-	step := fault.Stepf("run %s", fault.Run("ship", "--all"))
-	if len(sealed) > 0 {
-		step = fault.Stepf("an encrypted target must be read for that: %s",
-			fault.Run("ship", "--all", "--key", "RECOVERY.KEY"))
+	count, step := 0, fault.Stepf("run %s", fault.Run("ship", "--all"))
+	for _, v := range s.decide(target, target.OfShip, known, s.Now.Add(day)) { // stamps may be a little ahead
+		if !isOffered[v.Stamp] || v.Retention != placement.Retained || v.Presence == placement.GivenUp {
+			continue
+		}
+		count++
+		if !isReadable[v.Stamp] {
+			step = fault.Stepf("an encrypted target must be read for that: %s",
+				fault.Run("ship", "--all", "--key", "RECOVERY.KEY"))
+		}
+	}
+	if count == 0 {
+		return nil
 	}
 	message := fmt.Sprintf("does not have %s that another copy has", fault.Count(count, "older chain"))
 	return []Note{newNote(olderChains, target.src, message, step)}
 }
 
-// offered returns the older chains that other copies have, and that a target neither has nor has pruned. sealed are
-// those that only recovery.key can read. The audit's records leave out the files without an entry, which are not
-// shipped.
-func (s Site) offered(ctx context.Context, target Copy) (readable, sealed []repository.Stamp) {
+// offeredBy returns the older chains that a donor has, and a target has not. The audit's records leave out the files
+// without an entry, which are not shipped.
+func (s Site) offeredBy(ctx context.Context, donor, target Copy) []auditstate.Reach {
 	newest := target.chains[len(target.chains)-1].stamp
 	isMissing := func(stamp repository.Stamp) bool { return stamp < newest && !target.has(stamp) }
-	isReadable := map[repository.Stamp]bool{}
-	for _, donor := range s.Copies {
-		if !slices.ContainsFunc(donor.chains, func(c chain) bool { return isMissing(c.stamp) }) {
-			continue
-		}
-		records := auditstate.Of{Repository: s.Repository, Copy: donor.src.String()}
-		known, _ := records.Reaches(ctx) // the audit reports the error
-		for _, r := range known {
-			if donor.has(r.Stamp) && isMissing(r.Stamp) && !target.pruned.Removed(r.Chain) {
-				isReadable[r.Stamp] = isReadable[r.Stamp] || !backend.AbilitiesOf(donor.src).Has(backend.IsSealed)
-			}
-		}
+	if !slices.ContainsFunc(donor.chains, func(c chain) bool { return isMissing(c.stamp) }) {
+		return nil
 	}
-	for stamp, ok := range isReadable {
-		if ok {
-			readable = append(readable, stamp)
-		} else {
-			sealed = append(sealed, stamp)
-		}
-	}
-	return readable, sealed
+	records := auditstate.Of{Repository: s.Repository, Copy: donor.src.String()}
+	known, _ := records.Reaches(ctx) // the audit reports the error
+	isOfNoUse := func(r auditstate.Reach) bool { return !donor.has(r.Stamp) || !isMissing(r.Stamp) }
+	return slices.DeleteFunc(known, isOfNoUse)
 }

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/zodb/patch"
 )
 
@@ -44,8 +45,7 @@ func (s Site) unpruned(ctx context.Context, c Copy) []Note {
 		step = fault.Stepf("choose keep settings, and %s\nto keep everything, set keep-last: -1", step)
 		return []Note{newNote(notPruned, c.src, message, step)}
 	}
-	_, expired := verdicts(c.chains, c.OfPrune, then)
-	expired = slices.DeleteFunc(expired, s.isNamed)
+	expired := s.expired(c, then)
 	if c.Local == "" && len(expired) > 0 {
 		bases := s.neededBases(ctx, c)
 		expired = slices.DeleteFunc(expired, func(stamp repository.Stamp) bool { return bases[stamp] })
@@ -57,12 +57,21 @@ func (s Site) unpruned(ctx context.Context, c Copy) []Note {
 	return []Note{newNote(notPruned, c.src, message, step)}
 }
 
+// expired returns the chains of a copy that had surely expired at a time.
+func (s Site) expired(c Copy, at time.Time) (stamps []repository.Stamp) {
+	for _, v := range s.decide(c, c.OfPrune, nil, at) {
+		if v.Retention == placement.Expired {
+			stamps = append(stamps, v.Stamp)
+		}
+	}
+	return stamps
+}
+
 // neededBases returns the expired chains on which a retained patch may rest. A prune would keep them too.
 func (s Site) neededBases(ctx context.Context, c Copy) map[repository.Stamp]bool {
 	records := auditstate.Of{Repository: s.Repository, Copy: c.src.String()}
 	known, _ := records.Reaches(ctx) // the audit reports the error
-	_, expired := verdicts(c.chains, c.OfPrune, s.Now)
-	expired = slices.DeleteFunc(expired, s.isNamed)
+	expired := s.expired(c, s.Now)
 
 	bases := map[repository.Stamp]bool{}
 	for i := 1; i < len(c.chains); i++ {

@@ -236,10 +236,16 @@ func (r *Result) hold(cause Cause, until time.Time, c Held) {
 // Objection is the error with which another copy asks for chains that are about to be removed.
 type Objection struct {
 	Cause
-	Err error
+	Err error // nil: the hold is about to end by itself, and needs no warning
 }
 
-func (o *Objection) Error() string { return o.Err.Error() }
+func (o *Objection) Error() string {
+	if o.Err == nil {
+		return o.why()
+	}
+	return o.Err.Error()
+}
+
 func (o *Objection) Unwrap() error { return o.Err }
 
 // ObjectionsIn returns the objections that errors.Join has joined. Any other error asks for all chains.

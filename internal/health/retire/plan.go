@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -18,7 +17,7 @@ type Result struct {
 	Finding   finding.Kind `json:"finding_kind,omitempty"`
 	DryRun    bool         `json:"dry_run"`
 	IsRetired bool         `json:"is_retired"`
-	// NeedsDiscard: the copy has, or may have, recovery points that no remaining copy has.
+	// NeedsDiscard: the copy has, or may have, retained recovery points that no remaining copy has.
 	NeedsDiscard bool    `json:"needs_discard"`
 	Sole         []Chain `json:"sole_chains"`
 	// IsUnknown: Sole may be incomplete.
@@ -33,10 +32,8 @@ type Chain struct {
 	// First and Last are the times of the first and last of those backups. Last is zero if the copy was not read.
 	First time.Time `json:"first_time"`
 	Last  time.Time `json:"last_time,omitzero"`
-	// IsRetained: the chain was read, and a remaining target retains it and has not pruned it.
+	// IsRetained: the chain was read, and a remaining target retains it.
 	IsRetained bool `json:"is_retained"`
-
-	entry *history.Record // of the last backup; nil: it has none, or was not read
 }
 
 // Plan is a retirement that has not been made yet.

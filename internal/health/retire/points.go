@@ -159,7 +159,7 @@ func (s stock) missing(ctx context.Context, of *catalog.Catalog) (sole []Chain, 
 			})
 		if first < len(chain.Increments) {
 			sole = append(sole, Chain{Chain: chain.Stamp, First: chain.Increments[first].Stamp.Time(),
-				Last: chain.Last().Stamp.Time(), entry: chain.Last().Entry})
+				Last: chain.Last().Stamp.Time()})
 		}
 	}
 	return sole, ctx.Err()

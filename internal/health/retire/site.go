@@ -10,7 +10,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/health/holds"
-	"zodbrepl/internal/repo/backfill"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/repo/roster"
 )
@@ -26,8 +26,8 @@ type Copy struct {
 
 	// ConfiguredIn describes the setting that has it as a target; "": none has.
 	ConfiguredIn string
-	// Retains is the policy by which ship --all sends it older chains.
-	Retains backfill.Policy
+	// Retains is the policy by which it is sent older chains.
+	Retains placement.Policy
 }
 
 // Name returns the name of the copy in messages.

@@ -6,10 +6,7 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/backfill"
 	"zodbrepl/internal/repo/catalog"
 )
 
@@ -50,8 +47,8 @@ func (s Site) saveStep(ctx context.Context, from *Copy, sole []Chain, known stoc
 			expired++
 		}
 	}
-	const longer = "add a target with a longer policy, such as ?keep-last=-1 in its URL, or give that policy to one " +
-		"that has not pruned them; then repeat this command"
+	const longer = "add a target with a longer policy, such as ?keep-last=-1 in its URL, or give that policy to " +
+		"another one; then repeat this command"
 	switch {
 	case !wereRead:
 		return fault.Step{}
@@ -69,16 +66,9 @@ func (s Site) saveStep(ctx context.Context, from *Copy, sole []Chain, known stoc
 
 // markRetained sets IsRetained in the chains that a target would take, and reports whether any is new.
 func markRetained(ctx context.Context, heir *Copy, sole []Chain, known stock) (isAnyNew bool) {
-	retained, unknown := backfill.Retained(ctx, known, heir.Retains) // ship --all reports the error
-	var log history.Listing
-	if heir.Err == nil {
-		log, _ = repository.ReadLog(heir.Place).Listing(ctx) // likewise
-	}
-
+	isExpired := expiredIn(ctx, heir, known, nil)
 	for i, c := range sole {
-		isSelected := retained[c.Chain] || unknown != nil
-		isPruned := c.entry != nil && log.Removed(c.entry.Name)
-		if isSelected && !isPruned && !c.IsRetained && !c.Last.IsZero() {
+		if !isExpired[c.Chain] && !c.IsRetained && !c.Last.IsZero() {
 			sole[i].IsRetained = true
 			isAnyNew = true
 		}

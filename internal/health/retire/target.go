@@ -25,14 +25,18 @@ func (s Survey) Target(ctx context.Context, c *Copy) (Plan, error) {
 	}
 
 	found, unread := readCatalog(ctx, c)
+	var sole []Chain
 	if unread == nil {
-		var sole []Chain
 		sole, unread = remaining.missing(ctx, found)
-		p.add(sole)
 	}
 	known := remaining
 	if unread == nil {
 		known = append(slices.Clone(remaining), found)
+		count := len(sole)
+		p.add(s.retained(ctx, c, sole, known, nil))
+		if count -= len(p.Sole); count > 0 {
+			p.Problems = append(p.Problems, "no other copy has "+fault.Count(count, "chain")+" that no policy retains")
+		}
 		unread = s.incomplete(ctx, c, found)
 	}
 	if unread != nil {
@@ -88,6 +92,7 @@ func (s Site) addRecorded(ctx context.Context, p *Plan, c *Copy, remaining stock
 	}
 
 	sole, isKnown := remaining.missingByRecord(ctx, disk)
+	sole = s.retained(ctx, c, sole, remaining, disk.Chains)
 	p.add(sole)
 	if isKnown && wasAudited && areRead && disk.Head != (history.Ref{}) {
 		p.Problems = append(p.Problems, "its chains were taken from this host's records")
@@ -106,6 +111,7 @@ func (s Site) addAway(ctx context.Context, p *Plan, c *Copy, remaining stock) {
 	for _, of := range s.audits(c) {
 		for _, disk := range of.AwayDisks(ctx) {
 			sole, isKnown := remaining.missingByRecord(ctx, disk)
+			sole = s.retained(ctx, c, sole, remaining, disk.Chains)
 			p.add(sole)
 			p.IsUnknown = p.IsUnknown || !isKnown
 			if len(sole) > 0 || !isKnown {

@@ -35,3 +35,17 @@ var EmptiedRepository = kind(Warning, fault.Text("find the cause, such as a miss
 // Unlocked is the kind of a file whose object lock, as read from the bucket, is missing or about to end.
 var Unlocked = kind(Warning, fault.Text("give the master's shipments the same lock=, and check that they run\n"+
 	"if they have it, this warning ends when the daily audit finds the file, or when they next extend the locks"))
+
+// Gap is the kind of a copy that is missing retained chains which the audit has not sent.
+func Gap(where string, needsKey, needsSpace bool) Kind {
+	ship := fault.Run("ship", "--all")
+	switch {
+	case needsKey:
+		return kind(Warning, fault.Stepf("an encrypted target must be read for that: %s",
+			ship.With("--key", "RECOVERY.KEY")))
+	case needsSpace:
+		return kind(Warning, fault.Stepf("free disk space; the next daily audit then sends them%s",
+			fault.OrPrune(where)))
+	}
+	return kind(Warning, fault.Stepf("run %s, and correct any error that it reports", ship))
+}

@@ -1,12 +1,13 @@
-// Package backfill copies older chains into a target that already has the newest one. A shipment only extends the end
-// of a log; this package fills the holes before it, from any copies of the same history.
+// Package backfill copies older chains into a copy that already has the newest one. A shipment only extends the end
+// of a log; this package fills the holes before it, from any copies of the same history. Package placement selects the
+// chains.
 //
 //	res, err := backfill.Run(ctx, backfill.Options{Target: target, Donors: copies, ...})
 //
 // It promises:
 //
-//   - The target gets only entries of its own timeline, and none that it has pruned. Its newest chain is not touched,
-//     so backups and standbys continue meanwhile.
+//   - The target gets only entries of its own timeline, and with OnlyGaps none that a prune has given up. Its newest
+//     chain is not touched, so backups and standbys continue meanwhile.
 //   - An entry is created after its blobs, its list and its data, each verified by the hash in the log.
 //   - A run that dies leaves the beginning of a chain, which can be recovered. The next run continues there.
 //   - Each blob directory is listed at most once, unless a prune runs meanwhile.
@@ -16,11 +17,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/health/reserve"
 	"zodbrepl/internal/repo/catalog"
 )
@@ -33,22 +35,31 @@ type Options struct {
 	// Repository is the one from which this host ships. It has the lock, the records of the audit, and the files that
 	// are on their way between two other hosts.
 	Repository backend.Dir
-	Retains    Policy
-	Patches    bool // the target takes patches
-	Space      *reserve.Guard
-	Progress   backend.Progress // of each full backup; nil: none
-	Log        *slog.Logger
-}
+	Retains    placement.Policy
+	// OnlyGaps sends only the chains that the target misses, from its first one on, or from the entry From, and
+	// without the entries in Deleted. Otherwise it gets all that it retains.
+	OnlyGaps bool
+	From     history.Name
+	Deleted  []history.Range
 
-// Policy reports for each of several recovery points, the newest first, whether it is retained. nil retains all.
-type Policy func(points []time.Time) []bool
+	Patches  bool // the target takes patches
+	Space    *reserve.Guard
+	Progress backend.Progress // of each full backup; nil: none
+	Log      *slog.Logger
+}
 
 // Result is what a run has sent, and what it could not.
 type Result struct {
 	Increments               []string // the data files that were published
 	Sent, Resumed, BlobBytes int64
 	Unsent                   []Unsent
-	Unread                   []error // of the donors whose chains are not known
+	Unread                   []Unread
+}
+
+// Unread is a donor whose chains are not known.
+type Unread struct {
+	Copy string
+	Err  error
 }
 
 // Unsent is a retained chain of which the target is still missing all or a part.
@@ -59,16 +70,19 @@ type Unsent struct {
 
 // IsFault reports whether something is wrong. A sound site may also have chains that this run cannot send.
 func (u Unsent) IsFault() bool {
-	return !errors.Is(u.Err, backend.ErrSealed) && !errors.Is(u.Err, errUnsuited)
+	return !errors.Is(u.Err, backend.ErrSealed) && !u.IsUnsuited()
 }
+
+// IsUnsuited reports whether the chain is sound, and has no place in this target.
+func (u Unsent) IsUnsuited() bool { return errors.Is(u.Err, errUnsuited) }
 
 var (
 	// errUnsuited is the kind of the error for a sound chain that has no place in this target.
 	errUnsuited = errors.New("the chain does not suit the target")
 	// errUnsendable is the kind of an error that concerns one chain. Any other error ends the run.
 	errUnsendable = errors.New("the chain cannot be sent")
-	// errPruned says that a prune of the target has outdated the plan.
-	errPruned = errors.New("the target was pruned")
+	// errOutdated says that the marks of the target have changed since the plan.
+	errOutdated = errors.New("the plan is outdated")
 )
 
 func unsendable(err error) error { return fault.New(errUnsendable, "").Because(err) }
@@ -78,7 +92,7 @@ func unsendable(err error) error { return fault.New(errUnsendable, "").Because(e
 func Run(ctx context.Context, o Options) (res Result, _ error) {
 	donors, unread := openDonors(ctx, o.Donors)
 	res.Unread = unread
-	if ctx.Err() != nil || hasAllEnds(ctx, o.Target, donors) {
+	if ctx.Err() != nil || !o.OnlyGaps && hasAllEnds(ctx, o, donors) {
 		return res, ctx.Err()
 	}
 
@@ -93,8 +107,9 @@ func Run(ctx context.Context, o Options) (res Result, _ error) {
 	defer lock.Close()
 
 	files := newCopier(ctx, o, id)
-	for err = errPruned; err == errPruned; {
-		err = res.fill(ctx, o, donors, files)
+	unmarked := map[history.Name]bool{}
+	for err = errOutdated; err == errOutdated; {
+		err = res.fill(ctx, o, donors, files, unmarked)
 	}
 	res.Unread = append(unread, res.Unread...)
 	res.Sent = files.sent.Load()
@@ -103,8 +118,9 @@ func Run(ctx context.Context, o Options) (res Result, _ error) {
 	return res, err
 }
 
-// fill makes a plan from the target as it is now, and carries it out.
-func (res *Result) fill(ctx context.Context, o Options, donors []*donor, files *copier) error {
+// fill makes a plan from the target as it is now, and carries it out. unmarked is sender.unmarked.
+func (res *Result) fill(ctx context.Context, o Options, donors []*donor, files *copier,
+	unmarked map[history.Name]bool) error {
 	res.Unread = nil
 	prunes := catalog.WatchPrunes(ctx, o.Target)
 	log, err := openLog(ctx, o.Target)
@@ -112,12 +128,12 @@ func (res *Result) fill(ctx context.Context, o Options, donors []*donor, files *
 		return err
 	}
 	donors, res.Unread = log.related(ctx, donors)
-	chains, err := plan(ctx, log, donors, o.Retains)
+	chains, err := plan(ctx, log, donors, o)
 	if err != nil {
 		return err
 	}
 
-	s := &sender{Options: o, log: log, donors: donors, files: files, prunes: prunes,
+	s := &sender{Options: o, log: log, donors: donors, files: files, prunes: prunes, unmarked: unmarked,
 		blobs: blobSender{files, newBlobIndex(o.Target)}, isFresh: map[repository.Stamp]bool{}}
 	res.Unsent, err = s.sendAll(ctx, inOrder(chains, o.Patches))
 	res.Increments = append(res.Increments, s.published...)

@@ -12,7 +12,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/marks"
 )
 
 // donor is a copy that may have chains for the target.
@@ -25,7 +27,7 @@ type donor struct {
 }
 
 // openDonors reads the catalogs of the copies that have a backup.
-func openDonors(ctx context.Context, places []backend.Place) (donors []*donor, unread []error) {
+func openDonors(ctx context.Context, places []backend.Place) (donors []*donor, unread []Unread) {
 	for _, place := range places {
 		c, err := catalog.Open(ctx, place)
 		if err != nil {
@@ -37,18 +39,22 @@ func openDonors(ctx context.Context, places []backend.Place) (donors []*donor, u
 	return donors, unread
 }
 
-func unreadable(place backend.Place, err error) error {
-	return fault.New(nil, "cannot determine which older chains %s has", place).Because(err)
+func unreadable(place backend.Place, err error) Unread {
+	return Unread{place.String(), fault.New(nil, "cannot determine which older chains %s has", place).Because(err)}
 }
 
-// hasAllEnds reports whether the target has, or has pruned, the last entry of each chain of the donors. That is the
-// usual answer for a job that always asks for all chains, and it needs no listing of a whole bucket.
-func hasAllEnds(ctx context.Context, target backend.Place, donors []*donor) bool {
+// hasAllEnds reports whether the target has the last entry of each chain that it is offered. That is the usual answer
+// for a job that always asks for all chains, and it needs no listing of a whole bucket.
+func hasAllEnds(ctx context.Context, o Options, donors []*donor) bool {
 	if len(donors) == 0 {
 		return true
 	}
-	log := repository.ReadLog(catalog.ShortLog(target, []history.Name{donors[0].Past.Head.Name}))
+	log := repository.ReadLog(catalog.ShortLog(o.Target, []history.Name{donors[0].Past.Head.Name}))
 	listing, err := log.Listing(ctx)
+	if err != nil {
+		return false
+	}
+	isOffered, err := offeredAgain(ctx, o, donors, listing)
 	if err != nil {
 		return false
 	}
@@ -59,17 +65,43 @@ func hasAllEnds(ctx context.Context, target backend.Place, donors []*donor) bool
 			return false
 		}
 		for _, incs := range repository.ByChain(d.Past.Increments) {
-			last := incs[len(incs)-1].Entry.Ref()
-			if asked[last] || listing.Removed(last.Name) {
-				continue
-			}
-			if there, err := log.Read(ctx, last.Name); err != nil || there.Ref() != last {
+			last := incs[len(incs)-1].Entry
+			if isOffered[last.Data.Chain] {
 				return false
 			}
-			asked[last] = true
+			if asked[last.Ref()] || listing.Removed(last.Name) {
+				continue
+			}
+			if there, err := log.Read(ctx, last.Name); err != nil || there.Ref() != last.Ref() {
+				return false
+			}
+			asked[last.Ref()] = true
 		}
 	}
 	return true
+}
+
+// offeredAgain returns the chains of the donors that have a mark in the target, and that it may get all the same.
+func offeredAgain(ctx context.Context, o Options, donors []*donor,
+	listing history.Listing) (map[history.Name]bool, error) {
+	givenUp, err := marks.GivenUp(ctx, o.Target, listing)
+	if err != nil || len(listing.Pruned) == 0 {
+		return nil, err
+	}
+	var known placement.Known
+	for _, d := range donors {
+		known.Chains = append(known.Chains, placement.Of(d.Repo, d.Past, nil).Chains...)
+	}
+	if known.Names, err = repository.ReadNames(ctx, o.Repository); err != nil {
+		return nil, err
+	}
+
+	isOffered := map[history.Name]bool{}
+	for _, v := range placement.Decide(placement.Copy{Policy: o.Retains, GivenUp: givenUp}, known) {
+		isSkipped := listing.Removed(v.Last) && !history.Listing{Pruned: givenUp}.Removed(v.Last)
+		isOffered[v.Full] = v.IsOffered() && (listing.Removed(v.Full) || isSkipped)
+	}
+	return isOffered, nil
 }
 
 // between returns the names of the donor from one to another, both included.

@@ -11,7 +11,9 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/heal"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/marks"
 	"zodbrepl/internal/sys/crashpoint"
 )
 
@@ -22,6 +24,7 @@ type targetLog struct {
 	zeros    history.Zeros    // also those that only a donor has
 	timeline history.Timeline // likewise
 
+	stock  placement.Copy
 	ends   map[history.Name]history.Name // the last increment of each chain, by its full backup
 	usable map[repository.Stamp]int64    // the position up to which each chain can be recovered
 	marked history.Name                  // the last entry of this run that a reader can walk to
@@ -44,8 +47,12 @@ func openLog(ctx context.Context, place backend.Place) (*targetLog, error) {
 
 	l := &targetLog{Catalog: c, place: place, zeros: zeros, timeline: c.Past.Timeline,
 		ends: map[history.Name]history.Name{}, usable: map[repository.Stamp]int64{}}
-	for _, inc := range c.Past.Increments {
-		l.ends[inc.Entry.Data.Chain] = inc.Entry.Name
+	l.stock = placement.Of(c.Repo, c.Past, nil)
+	if l.stock.GivenUp, err = marks.GivenUp(ctx, place, c.Past.Listing); err != nil {
+		return nil, err
+	}
+	for _, chain := range l.stock.Chains {
+		l.ends[chain.Full] = chain.Last
 	}
 	for _, chain := range c.Stored {
 		l.usable[chain.Stamp] = chain.End()

@@ -6,13 +6,14 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/marks"
 )
 
 // chain is what the target and the donors have of one chain.
@@ -20,8 +21,9 @@ type chain struct {
 	full        repository.Increment   // or the first increment that still has its entry
 	first, last history.Name           // of its entries in the donors; zero: repozo has made it
 	unlogged    []repository.Increment // only a .dat lists them
-	points      []time.Time            // of its increments, the oldest first
+	parts       []placement.Chain      // that the copies have
 	isNamed     bool
+	isGivenUp   bool // in the target, which gets it all the same
 	donors      []*donor
 }
 
@@ -41,30 +43,43 @@ func idOf(inc repository.Increment) chainID {
 	return chainID{entry: inc.Entry.Data.Chain}
 }
 
-// plan returns the chains that the target retains and does not have whole, the oldest first.
-func plan(ctx context.Context, log *targetLog, donors []*donor, retains Policy) ([]*chain, error) {
+// plan returns the chains that the target is to get, the oldest first.
+func plan(ctx context.Context, log *targetLog, donors []*donor, o Options) ([]*chain, error) {
 	set := chainSet{}
 	set.addStored(log.Catalog)
 	for _, d := range donors {
 		set.addDonor(d)
 	}
-
-	if retains != nil {
-		names, err := repository.ReadNames(ctx, log.place) // the shipment has copied them
-		if err != nil {
+	names, err := repository.ReadNames(ctx, log.place) // the shipment has copied them
+	if err != nil && o.Retains != nil {
+		return nil, err
+	}
+	for _, d := range donors {
+		if err := set.markNamed(ctx, d.Catalog, names); err != nil {
 			return nil, err
 		}
-		for _, d := range donors {
-			if err := set.markNamed(ctx, d.Catalog, names); err != nil {
-				return nil, err
-			}
+	}
+
+	target := log.stock
+	target.Policy = o.Retains
+	target.From = o.From
+	target.GivenUp = marks.Join(target.GivenUp, o.Deleted)
+	verdicts := map[repository.Stamp]placement.Verdict{}
+	for _, v := range placement.Decide(target, placement.Known{Chains: set.parts(), Names: names}) {
+		verdicts[v.Stamp] = v
+	}
+	var chains []*chain
+	for _, c := range set.sorted() {
+		if v := verdicts[c.full.Stamp]; log.takes(c, v, o.OnlyGaps) {
+			c.isGivenUp = v.Presence == placement.GivenUp
+			chains = append(chains, c)
 		}
 	}
-	return slices.DeleteFunc(retained(set.sorted(), retains), func(c *chain) bool { return !log.misses(c) }), nil
+	return chains, nil
 }
 
 // RetainsAll reports whether a policy retains a recovery point of each chain of a repository.
-func RetainsAll(ctx context.Context, src backend.Source, retains Policy) (bool, error) {
+func RetainsAll(ctx context.Context, src backend.Source, retains placement.Policy) (bool, error) {
 	if retains == nil {
 		return true, nil
 	}
@@ -74,7 +89,22 @@ func RetainsAll(ctx context.Context, src backend.Source, retains Policy) (bool, 
 	}
 	set := chainSet{}
 	set.addStored(c)
-	return len(retained(set.sorted(), retains)) == len(set), nil
+	verdicts := placement.Decide(placement.Copy{Policy: retains}, placement.Known{Chains: set.parts()})
+	return !slices.ContainsFunc(verdicts, func(v placement.Verdict) bool { return !v.IsOffered() }), nil
+}
+
+// parts returns the chains for package placement. A donor's entries count only as far as the target shares them.
+func (s chainSet) parts() (all []placement.Chain) {
+	for _, c := range s {
+		for _, part := range c.parts {
+			part.Stamp = c.full.Stamp
+			part.Full = c.first
+			part.Last = c.last
+			part.IsNamed = c.isNamed
+			all = append(all, part)
+		}
+	}
+	return all
 }
 
 func (s chainSet) addStored(c *catalog.Catalog) {
@@ -83,7 +113,7 @@ func (s chainSet) addStored(c *catalog.Catalog) {
 	}
 }
 
-// add returns the chain of some increments, which may be abridged, and adds their recovery points to it.
+// add returns the chain of some increments, which may be abridged, and adds them to it.
 func (s chainSet) add(in *catalog.Catalog, incs []repository.Increment) *chain {
 	id := idOf(incs[0])
 	if s[id] == nil {
@@ -94,15 +124,7 @@ func (s chainSet) add(in *catalog.Catalog, incs []repository.Increment) *chain {
 		c.full = incs[0]
 	}
 
-	if in.Repo.IsAbridged(incs[0].Stamp) {
-		incs = in.Repo.Alone(incs[0].Stamp).Files()
-	}
-	if len(incs) > len(c.points) {
-		c.points = make([]time.Time, len(incs))
-		for i, inc := range incs {
-			c.points[i] = inc.Stamp.Time()
-		}
-	}
+	c.parts = append(c.parts, placement.ChainOf(in.Repo, incs))
 	return c
 }
 
@@ -166,34 +188,6 @@ func (s chainSet) sorted() []*chain {
 	})
 }
 
-// retained returns those of some sorted chains that a prune would keep: by the policy, for a name, or because they
-// have the good records of a damaged chain.
-func retained(chains []*chain, retains Policy) (kept []*chain) {
-	if retains == nil {
-		return chains
-	}
-	var points []time.Time
-	for _, c := range chains {
-		points = append(points, c.points...)
-	}
-	slices.Reverse(points)
-	selected := retains(points)
-
-	var good []history.Name
-	for _, c := range slices.Backward(chains) {
-		hasGood := slices.ContainsFunc(good, func(n history.Name) bool { return c.first.Compare(n) >= 0 })
-		if slices.Contains(selected[:len(c.points)], true) || c.isNamed || hasGood {
-			kept = append(kept, c)
-			if older, isDamaged := c.full.GoodChain(); isDamaged {
-				good = append(good, older)
-			}
-		}
-		selected = selected[len(c.points):]
-	}
-	slices.Reverse(kept)
-	return kept
-}
-
 // inOrder returns sorted chains with the newest first. With patches, a base still precedes its patch.
 func inOrder(chains []*chain, withPatches bool) (ordered []*chain) {
 	end := len(chains)
@@ -214,17 +208,21 @@ func baseOf(full repository.Increment) repository.Stamp {
 	return repository.Stamp(full.Entry.Data.Patch.BaseChain)
 }
 
-// misses reports whether a donor has a part of an older chain that the target neither has nor has pruned.
-func (l *targetLog) misses(c *chain) bool {
+// takes reports whether the target is to get a chain before its newest one. The deltas of repozo have no entries, so
+// package placement does not know of them, and they leave no gap.
+func (l *targetLog) takes(c *chain, v placement.Verdict, onlyGaps bool) bool {
 	newest := l.Past.Increments[len(l.Past.Increments)-1]
-	if c.full.Entry == nil {
-		return c.full.Stamp < newest.Stamp && l.missesUnlogged(c)
-	}
-	if len(c.donors) == 0 || c.first.Compare(newest.Entry.Data.Chain) >= 0 || l.Past.Listing.Removed(c.first) {
+	switch {
+	case len(c.donors) == 0, v.Retention == placement.Expired:
 		return false
+	case c.full.Entry == nil:
+		return !onlyGaps && c.full.Stamp < newest.Stamp && l.missesUnlogged(c)
+	case c.first.Compare(newest.Entry.Data.Chain) >= 0:
+		return false
+	case onlyGaps:
+		return v.IsMissed()
 	}
-	end := l.ends[c.first]
-	return end.Compare(c.last) < 0 && !l.Past.Listing.Removed(end.Next()) || l.missesUnlogged(c)
+	return v.IsOffered() || l.missesUnlogged(c)
 }
 
 func (l *targetLog) missesUnlogged(c *chain) bool {

@@ -25,6 +25,7 @@ type sender struct {
 
 	isFresh   map[repository.Stamp]bool // the chains whose full backups this run has sent
 	published []string
+	unmarked  map[history.Name]bool // the chains whose marks this run has ended, under any of its plans
 }
 
 // item is an increment, or another entry within a chain, such as an offer. That has the zero Increment.
@@ -39,10 +40,13 @@ func (s *sender) sendAll(ctx context.Context, chains []*chain) (unsent []Unsent,
 	for _, c := range chains {
 		err := failure
 		if err == nil && s.prunes.HasHappened(ctx) {
-			return nil, errPruned
+			return nil, errOutdated
 		}
 		if err == nil {
 			err = s.send(ctx, c)
+		}
+		if err == errOutdated {
+			return nil, err
 		}
 		if err == nil {
 			continue
@@ -80,13 +84,16 @@ func (s *sender) send(ctx context.Context, c *chain) error {
 	if err := s.admit(ctx, items); err != nil {
 		return err
 	}
+	if err := s.unmark(ctx, c, items); err != nil {
+		return err
+	}
 
 	err := s.write(ctx, c, had, items)
 	if err == nil || errors.Is(err, errUnsendable) {
 		unsent := s.resendPruned(ctx, c, items)
 		err = cmp.Or(err, unsent)
 	}
-	if err == nil && gap == nil && s.log.missesUnlogged(c) {
+	if err == nil && gap == nil && !s.OnlyGaps && s.log.missesUnlogged(c) {
 		return unloggedEnd(c)
 	}
 	return cmp.Or(err, gap)
@@ -112,7 +119,7 @@ func (s *sender) itemsOf(ctx context.Context, c *chain) (had, missing []item, ga
 		inc, _ := repository.IncrementOf(e)
 		switch {
 		case e.Number == 0:
-		case s.log.Past.Listing.Removed(e.Name):
+		case !c.isGivenUp && history.Listing{Pruned: s.log.stock.GivenUp}.Removed(e.Name):
 			return had, missing, nil
 		case e.Compare(s.log.ends[c.first]) <= 0:
 			had = append(had, item{Increment: inc, entry: e})

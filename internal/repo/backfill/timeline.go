@@ -10,7 +10,7 @@ import (
 
 // related returns the donors that share a part of the history with the target, and sets their names. Another database,
 // a former master and the loser of a split brain have entries with the same names.
-func (l *targetLog) related(ctx context.Context, all []*donor) (donors []*donor, unread []error) {
+func (l *targetLog) related(ctx context.Context, all []*donor) (donors []*donor, unread []Unread) {
 	for _, d := range all {
 		if d.Lineage() != l.Lineage() {
 			continue

@@ -159,8 +159,8 @@ func (w *chainWriter) publish(ctx context.Context, it item, files []*transfer) e
 }
 
 // excludeBackups locks a target that is the repository of a master. Its backups quarantine a file without an entry.
-func (w *chainWriter) excludeBackups(ctx context.Context) (unlock func(), _ error) {
-	dir := backend.Dir(w.Dir)
+func (s *sender) excludeBackups(ctx context.Context) (unlock func(), _ error) {
+	dir := backend.Dir(s.Dir)
 	if _, isRepository := hints.Backups.LastSuccess(dir); dir == "" || !isRepository {
 		return func() {}, nil
 	}

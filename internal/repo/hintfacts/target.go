@@ -2,7 +2,9 @@ package hintfacts
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"zodbrepl/incremental/finding"
@@ -14,6 +16,7 @@ import (
 // The keys in the hint about a target, and their values.
 const (
 	keyWantsPatches = "patches"                    // "yes"
+	keyKeep         = "keep"                       // "?", then the keep options of its URL
 	keyPatchReaders = "readers of patches"         // allReaders, or the obstacle
 	keyDamage       = "forwarded damage"           // a finding.Kind
 	keyCopyDamage   = "forwarded damage of copies" // an epoch
@@ -39,6 +42,19 @@ func SetWantsPatches(h *hints.Hint, wants bool) {
 		value = "yes"
 	}
 	h.SetReason(keyWantsPatches, value)
+}
+
+// KeepOptions returns the keep options of the URL of the last shipment, as a query. isKnown is false if no shipment
+// has recorded them.
+func KeepOptions(h hints.Hint) (query string, isKnown bool) {
+	return strings.CutPrefix(h.Told[keyKeep], "?")
+}
+
+// SetKeepOptions records the keep options of the URL of the target. retire needs them when that URL is gone.
+func SetKeepOptions(h *hints.Hint, url string) {
+	_, query, _ := strings.Cut(url, "?")
+	isOther := func(option string) bool { return !strings.HasPrefix(option, "keep-") }
+	h.SetReason(keyKeep, "?"+strings.Join(slices.DeleteFunc(strings.Split(query, "&"), isOther), "&"))
 }
 
 // PatchObstacle returns why a standby of the target may be unable to read a patch, or "" if all of them can. isKnown

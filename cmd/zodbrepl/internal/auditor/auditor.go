@@ -39,12 +39,15 @@ type Runner struct {
 	IsLive  bool
 	To      transport.Options // with the logger
 	Policy  Policy
+	Patches bool // a target takes patches unless its URL says otherwise
 	Retries bool // see audit.Occasion
 
 	// endings has the last outcome of the work on each copy: "" is the repository.
 	endings sync.Map
 	// stalled has the last audit.FoundByStandbys of each target.
 	stalled sync.Map
+	// fillings has the audit.Filling of each copy that Fill has yet to act on.
+	fillings sync.Map
 }
 
 // ending is how a backup or a shipment has ended.
@@ -113,10 +116,8 @@ func joined(err error) []error {
 
 // Turn audits the repository first, since the others are healed from it. It reports whether it has healed any.
 func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
-	s := OpenSite(a.DB, a.Repo, a.Targets, a.To)
+	s := a.open()
 	defer s.Close()
-	s.Blobs, s.MayWrite = a.Blobs, true
-	a.Policy.Apply(s, a.DB.Repository, a.Targets)
 	for i, where := range append([]site.Address{{}}, a.Targets...) {
 		known, _ := a.endings.Load(where.String())
 		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || audit.BacksUpInto(a.Repo)) {
@@ -125,6 +126,7 @@ func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
 			}
 			res := s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.Retries})
 			hasHealed = hasHealed || res.Healed > 0
+			a.noteFilling(where, res)
 		}
 	}
 	known, _ := a.endings.Load("")
@@ -143,11 +145,27 @@ func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
 func (a *Runner) Heal(ctx context.Context) {
 	ctx, cancel := clock.Within(ctx, healLimit)
 	defer cancel()
-	s := OpenSite(a.DB, a.Repo, a.Targets, a.To)
+	s := a.open()
 	defer s.Close()
+	if audit.BacksUpInto(a.Repo) {
+		a.noteFilling(site.Address{}, s.Turn(ctx, s.Copies[0], audit.Occasion{IsAsked: true}))
+	}
+}
+
+func (a *Runner) open() audit.Site {
+	s := OpenSite(a.DB, a.Repo, a.Targets, a.To)
+	s.Blobs = a.Blobs
+	s.MayWrite = true
 	a.Policy.Apply(s, a.DB.Repository, a.Targets)
-	if s.Blobs, s.MayWrite = a.Blobs, true; audit.BacksUpInto(a.Repo) {
-		s.Turn(ctx, s.Copies[0], audit.Occasion{IsAsked: true})
+	return s
+}
+
+// noteFilling keeps the reason of a turn for Fill. One that has the chains of the copy replaces one that has not.
+func (a *Runner) noteFilling(where site.Address, res audit.Result) {
+	if res.Filling != nil && res.Filling.HasChains() {
+		a.fillings.Store(where.String(), *res.Filling)
+	} else if res.Filling != nil {
+		a.fillings.LoadOrStore(where.String(), *res.Filling)
 	}
 }
 

@@ -4,6 +4,7 @@
 //
 //	a.BackedUp(err)
 //	hasHealed := a.Turn(ctx)
+//	a.Fill(ctx)
 //
 // The repository is audited first, because the targets are healed from it. A copy is skipped if its last outcome shows
 // that it is unreachable, or that this host may not write there. A turn returns no error, so it cannot fail a backup.

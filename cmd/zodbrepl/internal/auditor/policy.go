@@ -1,19 +1,22 @@
 package auditor
 
 import (
+	"sync"
+
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/health/audit"
+	"zodbrepl/internal/health/placement"
 )
 
-// Policy returns the retention of a repository or a target, or nil if it is unknown. A nil Policy knows none.
-type Policy func(site.Address) audit.Retains
+// Policy returns the retention of the repository or a target. A nil Policy knows none.
+type Policy func(where site.Address, isTarget bool) placement.Policies
 
-// Apply gives the copies of OpenSite their retention, which is resolved only if a chain is missing.
+// Apply gives the first copies of OpenSite their retention, which is resolved only when it is needed.
 func (p Policy) Apply(s audit.Site, repo site.Address, targets []site.Address) {
 	if p == nil {
 		return
 	}
 	for i, where := range append([]site.Address{repo.AsPath()}, targets...) {
-		s.Copies[i].Policy = func() audit.Retains { return p(where) }
+		s.Copies[i].Policies = sync.OnceValue(func() placement.Policies { return p(where, i > 0) })
 	}
 }
