@@ -132,6 +132,7 @@ func (s *site) requireCauses() (problems []string) {
 		s.pass(day)
 	}
 	s.forgetExpired()
+	s.requireRetained()
 	problems, causes := s.problems(), s.causes()
 	for _, problem := range problems {
 		explains := func(c cause) bool { return c.names.MatchString(problem) || heldWarning.MatchString(problem) }

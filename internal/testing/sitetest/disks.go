@@ -151,6 +151,7 @@ func (s *site) mount(where string, m medium) (hidden medium) {
 // replaceDirectory configures an empty target at a new path, on both hosts. The old path keeps its files.
 func (s *site) replaceDirectory() {
 	maps.DeleteFunc(s.claims, func(_ string, c claim) bool { return c.where == directory })
+	s.forgetCopy(directory)
 	s.shelved++
 	s.mountPoint = fmt.Sprintf("directory-%d/", s.shelved)
 	s.note("REPLACED: the configuration has %s as the directory", s.mountPoint)

@@ -13,6 +13,7 @@
 //	steps      typing the first suggested step, repeatedly, reaches OK if the data exists somewhere
 //	reserve    healing, older chains and drills leave min-free, the next full backup and, beside Data.fs, a pack
 //	alarms     after two calm days, each problem of check has a cause, and each expired chain is gone or has a hold
+//	no gaps    after two calm days, each copy has each point that its policy retains, from its first chain on
 //	traffic    a day's downloads stay within docs/format-bucket.md's budget, and no old blob list is among them
 //	healing    a repository or target gets a file back without a person, if the master can read another copy of it
 //	patches    only a target that has opted in has any; it keeps and locks their bases, and gets a whole file in time

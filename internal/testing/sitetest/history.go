@@ -35,7 +35,7 @@ func (p Product) History(t *testing.T, seed uint64) {
 			h.quietUntil(beginning.Add(at))
 			h.episode()
 			if p.Eventful && i == eventful {
-				other.meet(pick(other, ordinaries...))
+				other.meet(pick(other, pick(other, ordinaries, ordinaries, absences)...))
 				other.meterDay(func() { other.work(false) })
 			}
 		}
@@ -106,6 +106,14 @@ func (h history) episode() {
 		h.randomWork()
 	}
 	h.settle(injuries...)
+	h.catchUp()
+}
+
+// catchUp leaves two calm days to a site on which a copy is missing a retained recovery point.
+func (h history) catchUp() {
+	if len(h.owed()) > 0 {
+		h.calmDown()
+	}
 }
 
 // cleanUp removes the oldest chain from a copy behind the product's back, if another copy can give it.

@@ -9,6 +9,7 @@ import (
 // killReader leaves the lease of a killed reader on a chain that is about to expire. It holds the chain for a day.
 func (h history) killReader() {
 	h.nearExpiry()
+	h.missed[undone(h.master, "verify")] = "has not been verified" // no job has run in those months
 	where := pick(h, h.master+repository, directory)
 	full := h.increments(where)[0].Content.File
 	stamp, _, _ := strings.Cut(full, ".")

@@ -12,6 +12,7 @@ import (
 
 // model knows the right bytes.
 type model struct {
+	ledger
 	db       database
 	states   map[string]database  // all that the master has had, by end hash
 	claims   map[string]claim     // by the path of the entry
@@ -21,13 +22,13 @@ type model struct {
 }
 
 func newModel() model {
-	return model{states: map[string]database{}, claims: map[string]claim{}, retained: map[string]time.Time{},
-		wholes: map[string]string{}, patched: map[string]bool{}}
+	return model{ledger: newLedger(), states: map[string]database{}, claims: map[string]claim{},
+		retained: map[string]time.Time{}, wholes: map[string]string{}, patched: map[string]bool{}}
 }
 
 func (m model) clone() model {
-	return model{m.db, maps.Clone(m.states), maps.Clone(m.claims), maps.Clone(m.retained), maps.Clone(m.wholes),
-		maps.Clone(m.patched)}
+	return model{m.ledger.clone(), m.db, maps.Clone(m.states), maps.Clone(m.claims), maps.Clone(m.retained),
+		maps.Clone(m.wholes), maps.Clone(m.patched)}
 }
 
 // claim is an entry that has appeared in a copy. It lasts until the copy marks it as pruned, also if its file is lost.
@@ -71,7 +72,7 @@ var (
 
 // observe takes note of what commands have done.
 func (s *site) observe() {
-	before, was := s.stock(), s.files
+	before, was, gaps := stock(s.files), s.files, s.gaps()
 	s.scan()
 	maps.DeleteFunc(s.claims, func(_ string, c claim) bool { return s.hasGivenWay(c) })
 	for _, c := range s.claims {
@@ -82,7 +83,7 @@ func (s *site) observe() {
 			}
 		}
 	}
-	after := s.stock()
+	after := stock(s.files)
 	for p := range before {
 		if !after[p] && s.retained[p].After(time.Now()) {
 			s.fail("last copy: no file has %s any more", p)
@@ -118,21 +119,34 @@ func (s *site) observe() {
 			s.endClaims(func(o claim) bool { return o.Epoch == c.Previous.Epoch && o.Number > c.Previous.Number })
 		}
 	}
+	s.notePoints(gaps)
 	s.requireSources(was)
 	s.requireBases()
 	s.requireReserve(was)
 }
 
 // renewClaims is for increments that were given up as lost, and that the audit has restored. A host that becomes the
-// master again may still have them.
+// master again may still have them. It is also for those whose mark is gone, and whose files have arrived.
 func (s *site) renewClaims(was map[string]file) {
 	for path, c := range s.claims {
-		isBack := was[path].decoded == nil && s.holds(s.files[path], c.needs[c.name])
-		if c.isOver && c.Content != nil && isBack && !s.isMarked(c) {
+		if !c.isOver || c.Content == nil || !s.holds(s.files[path], c.needs[c.name]) || s.isMarked(c) {
+			continue
+		}
+		if was[path].decoded == nil || s.hasFiles(c, s.files) {
 			c.isOver = false
 			s.claims[path] = c
 		}
 	}
+}
+
+// hasFiles reports whether a copy has all that an increment needs.
+func (m model) hasFiles(c claim, files map[string]file) bool {
+	for name, plain := range c.needs {
+		if !m.holds(files[c.where+name], plain) {
+			return false
+		}
+	}
+	return true
 }
 
 // hasGivenWay reports whether a closing entry has been replaced by the increment of its name. A new disk has the
@@ -171,9 +185,9 @@ func (s *site) requireSources(was map[string]file) {
 }
 
 // stock returns the payloads that some file has.
-func (s *site) stock() map[string]bool {
+func stock(files map[string]file) map[string]bool {
 	all := map[string]bool{}
-	for _, f := range s.files {
+	for _, f := range files {
 		for _, p := range f.payloads {
 			all[p] = true
 		}
@@ -266,18 +280,18 @@ func (s *site) accept(name string) {
 	}
 }
 
-func (s *site) endClaims(ends func(claim) bool) {
-	for path, c := range s.claims {
+func (m model) endClaims(ends func(claim) bool) {
+	for path, c := range m.claims {
 		if !c.isOver && ends(c) {
 			c.isOver = true
-			s.claims[path] = c
+			m.claims[path] = c
 		}
 	}
 }
 
 // increments returns those that a copy claims, the oldest first.
-func (s *site) increments(where string) (all []claim) {
-	for _, c := range s.claims {
+func (m model) increments(where string) (all []claim) {
+	for _, c := range m.claims {
 		if c.where == where && !c.isOver && c.Content != nil {
 			all = append(all, c)
 		}
@@ -287,110 +301,7 @@ func (s *site) increments(where string) (all []claim) {
 }
 
 // newestChain returns the position of the newest full backup of a copy.
-func (s *site) newestChain(where string) position {
-	all := s.increments(where)
+func (m model) newestChain(where string) position {
+	all := m.increments(where)
 	return all[len(all)-1].Content.Full
-}
-
-// need is a file that a copy must have.
-type need struct {
-	where, name, plain string
-	isLocked           bool // the locks of the newest chain and its bases are promised
-}
-
-func (n need) path() string { return n.where + n.name }
-
-func (n need) describesOthers() bool {
-	return strings.HasPrefix(n.name, "log/") || strings.HasSuffix(n.name, ".blobs")
-}
-
-func isLive(where string) bool { return strings.HasSuffix(where, live) }
-
-// isSealed reports whether writer.key cannot decrypt the file.
-func (n need) isSealed() bool {
-	return n.where == bucket && (strings.HasPrefix(n.name, "blobs/") || strings.HasSuffix(n.name, "fsz"))
-}
-
-func (s *site) stores() []string {
-	if s.Small || s.retired == bucket {
-		return []string{s.master + repository, directory}
-	}
-	return []string{s.master + repository, directory, bucket}
-}
-
-func (s *site) copies() []string {
-	if s.Small || s.retired == s.standby {
-		return append(s.stores(), s.master+live)
-	}
-	return append(s.stores(), s.master+live, s.standby+live)
-}
-
-func (s *site) isUp(host string) bool {
-	return host != s.down && host != s.retired && (!s.Small || host == s.master)
-}
-
-// needs returns the files of the copies, in an order that a seed can rely on.
-func (s *site) needs(copies ...string) (all []need) {
-	for _, where := range copies {
-		files, locked := map[string]string{}, map[string]string{}
-		if isLive(where) {
-			files = s.db.files()
-		}
-		increments := s.increments(where)
-		for _, c := range s.claims {
-			if c.where == where && !c.isOver && (c.Content != nil || c.Number == 0) {
-				maps.Copy(files, c.needs)
-				if where == bucket && (c.Number == 0 || c.Content.Full == increments[len(increments)-1].Content.Full) {
-					maps.Copy(locked, c.needs)
-				}
-			}
-		}
-		if where == bucket && s.patched[bucket] {
-			stack, _ := s.stack(increments[len(increments)-1])
-			for _, c := range stack {
-				locked[c.name], locked[c.Content.File] = c.needs[c.name], c.needs[c.Content.File]
-			}
-		}
-		for _, name := range slices.Sorted(maps.Keys(files)) {
-			all = append(all, need{where, name, files[name], locked[name] != ""})
-		}
-	}
-	return all
-}
-
-// harmOf returns what is wrong with a file, or "".
-func (s *site) harmOf(n need) harm {
-	switch f, ok := s.files[n.path()]; {
-	case !ok:
-		return removed
-	case !s.holds(f, n.plain) && len(f.Content) < len(n.plain):
-		return cutShort
-	case !s.holds(f, n.plain):
-		return changed
-	case f.Frozen:
-		return frozen
-	case n.isLocked && time.Until(f.LockedUntil) < lockLength:
-		return unlocked
-	}
-	return ""
-}
-
-// harmed returns the files of the copies that are not as they must be.
-func (s *site) harmed(copies ...string) []need {
-	return slices.DeleteFunc(s.needs(copies...), func(n need) bool { return s.harmOf(n) == "" || s.isDispensable(n) })
-}
-
-// isDispensable reports whether a file is gone that began an epoch before all increments of its copy. A log may begin
-// at any promotion.
-func (s *site) isDispensable(n need) bool {
-	c, isEntry := s.claims[n.path()]
-	return isEntry && c.Number == 0 && s.harmOf(n) == removed && c.Epoch < s.increments(n.where)[0].Content.Full.Epoch
-}
-
-// sources returns the readable files of the copies that have the content of a file.
-func (s *site) sources(of need, copies ...string) []need {
-	return slices.DeleteFunc(s.needs(copies...), func(n need) bool {
-		isSame := n.plain == of.plain && (n.name == of.name || isLive(n.where) != isLive(of.where))
-		return !isSame || s.harmOf(n) != "" && s.harmOf(n) != unlocked || n.where != of.where && s.isBaseless(n)
-	})
 }

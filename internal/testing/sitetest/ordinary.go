@@ -16,7 +16,7 @@ type ordinary struct {
 	live func(history)
 }
 
-var ordinaries = append([]ordinary{
+var ordinaries = slices.Concat([]ordinary{
 	{"old backups are deleted in the repository", func(h history) { h.deleteOld(h.master + repository) }},
 	{"old backups are deleted in a target", func(h history) { h.deleteOld(pick(h, directory, bucket)) }},
 	{"old backups are deleted in all copies", history.deleteOldEverywhere},
@@ -25,7 +25,6 @@ var ordinaries = append([]ordinary{
 	{"a drill is due on a full disk", history.drillOnFullDisk},
 	{"a target is emptied", history.emptyTarget},
 	{"a target dies and is replaced", history.replaceTarget},
-	{"two disks take turns", history.rotateDisks},
 	{"the repository is not mounted", func(h history) { h.missMount(h.master + repository) }},
 	{"a target is not mounted", func(h history) { h.missMount(directory) }},
 	{"a target is down during verify", history.missVerify},
@@ -36,7 +35,7 @@ var ordinaries = append([]ordinary{
 	{"other jobs run during the audit", history.workDuringAudit},
 	{"a reader is killed", history.killReader},
 	{"a writer is killed", history.killWriter},
-}, plannedChanges...)
+}, plannedChanges, absences)
 
 // Ordinary has a subtest for each ordinary event on a site of five weeks, if the name is wanted. The seed
 // determines the details.
@@ -65,6 +64,7 @@ func (h history) meet(event ordinary) {
 	event.live(h)
 	if h.calmDown() != nil {
 		h.settle()
+		h.catchUp()
 	}
 }
 
@@ -221,36 +221,14 @@ func (s *site) expireAll() {
 	}
 }
 
-// rotateDisks lets two disks take turns at the path of the directory. Each is away for a week, or for longer than the
-// policy retains a backup.
-func (h history) rotateDisks() {
-	away, began := h.unmount(directory), time.Now()
-	h.missedExchange = h.standby
-	for range 2 {
-		h.work(true)
-		h.pass(pick(h, 7*day, keepWithin+day))
-		for _, n := range h.harmed(directory) {
-			h.fail("alarms: the log of a disk names %s, which it has never received", n.path())
-		}
-		h.work(h.IntN(2) == 0)
-		away = h.mount(directory, away)
-		if h.pass(time.Minute); h.calm() == nil {
-			h.requireSince(directory, began)
-		}
-	}
-}
-
 // missMount leaves an empty mount point for a while. The disk then hides what was written there.
 func (h history) missMount(where string) {
-	disk, began := h.unmount(where), time.Now()
+	disk := h.unmount(where)
 	h.work(h.IntN(3) == 0, h.randomBlobs()...)
 	h.pass(pick(h, time.Hour, 2*day))
 	h.mount(where, disk)
 	h.pass(time.Minute)
 	h.work(false)
-	if h.calm() == nil {
-		h.requireSince(directory, began)
-	}
 }
 
 func (h history) missVerify() {

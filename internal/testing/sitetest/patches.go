@@ -154,17 +154,6 @@ func (s *site) isExpendable(n need) bool {
 	return hasHeir && s.leastAge(heir) > s.keeps(n.where) && (n.where != bucket || s.policy == nil)
 }
 
-// leastAge returns the age of an increment that retention is sure of. It counts from the newest one, and takes the
-// longest pause for no longer than the second longest.
-func (s *site) leastAge(c claim) time.Duration {
-	all, pauses := s.increments(c.where), []time.Duration{day, day}
-	for i, next := range all[1:] {
-		pauses = append(pauses, next.Created.Sub(all[i].Created))
-	}
-	slices.Sort(pauses)
-	return all[len(all)-1].Created.Sub(c.Created) - pauses[len(pauses)-1] + pauses[len(pauses)-2]
-}
-
 // isGone reports whether a copy has neither the entry nor the data file of an increment. In a bucket that is
 // pruned, a file without an entry counts as quarantined once the rest of its chain is gone.
 func (s *site) isGone(c claim) bool {

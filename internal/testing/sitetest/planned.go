@@ -11,7 +11,7 @@ import (
 )
 
 // plannedChanges follow docs/planned-changes.md. They are no harm, so the jobs stay silent and check stays OK. The
-// rotation of disks is among the ordinaries.
+// rotation of disks is among the absences.
 var plannedChanges = []ordinary{
 	{"a target is removed and another is added", history.removeAndAddTarget},
 	{"a working target is replaced", history.replaceWorkingTarget},
@@ -19,7 +19,8 @@ var plannedChanges = []ordinary{
 	{"the server moves without its repository", func(h history) { h.moveServer(false) }},
 	{"the standby is retired", history.retireStandby},
 	{"space is freed now", history.freeSpace},
-	{"confidential content is removed", history.removeConfidential},
+	{"confidential content is removed", func(h history) { h.removeConfidential(false) }},
+	{"confidential content is removed while a disk is away", func(h history) { h.removeConfidential(true) }},
 }
 
 // plan is the state of a planned change that is under way.
@@ -71,13 +72,20 @@ func (s *site) shipHistory(where string, increments []claim) {
 	}
 }
 
-// retireTarget retires a target that had some increments. That must need --discard if, and only if, the remaining
-// copies are missing one of them.
+// retireTarget retires a target that had some increments. That must need --discard if the remaining copies are missing
+// one that a policy retains, and must not if they are missing none.
 func (s *site) retireTarget(address string, had []claim) {
 	args := []string{"retire", address}
 	if only := s.missingIn(had, s.stores()...); len(only) > 0 {
-		if code, _ := s.run(s.master, args...); code != 3 {
-			s.fail("last copy: retire exits with code %d, but no other copy has %s", code, only[0].name)
+		code, _ := s.run(s.master, args...)
+		for _, c := range only {
+			if why := s.whyRetained(s.keeps(c.where), c, had[len(had)-1]); why != "" && code != 3 {
+				s.fail("last copy: retire exits with code %d, but no other copy has %s, which %s", code, c.name, why)
+			}
+		}
+		if code == 0 {
+			s.observe()
+			return
 		}
 		args = append(args, "--discard")
 	}
@@ -119,6 +127,7 @@ func (s *site) destroyBucket() {
 	}
 	maps.DeleteFunc(s.claims, func(_ string, c claim) bool { return c.where == bucket })
 	delete(s.patched, bucket)
+	s.forgetCopy(bucket)
 	s.scan()
 }
 
@@ -219,7 +228,7 @@ func (h history) retireStandby() {
 }
 
 // pruneToNewest gives up the older chains of a copy. The revisions that only they have need not survive.
-func (s *site) pruneToNewest(where string) {
+func (s *site) pruneToNewest(where string, options ...string) {
 	for p, until := range s.retained {
 		if until != forEver && s.isOnlyIn(where, p) {
 			delete(s.retained, p)
@@ -228,7 +237,8 @@ func (s *site) pruneToNewest(where string) {
 
 	policy := s.policy
 	s.shortened, s.policy = where, nil // the operator's account may delete
-	s.change("prune", "-r", s.address(where, "writer.key"), "--keep-last", "1")
+	s.givenUp[where] = s.newestChain(where).path()
+	s.change(append([]string{"prune", "-r", s.address(where, "writer.key"), "--keep-last", "1"}, options...)...)
 	s.shortened, s.policy = "", policy
 	s.requireOnlyNewest(where)
 }
@@ -276,10 +286,18 @@ func (h history) freeSpace() {
 
 // removeConfidential replaces a revision and a blob, and removes them from both hosts and from each copy. The site
 // does not see the locked versions that stay in the bucket.
-func (h history) removeConfidential() {
+// A disk that is away meanwhile must not spread the content on its return.
+func (h history) removeConfidential(isDiskAway bool) {
 	h.work(false, 1)
 	tid := h.db[len(h.db)-1].tid
 	h.pass(day)
+	var away medium
+	if isDiskAway {
+		away = h.unmount(directory)
+		h.missedExchange = h.standby
+		h.work(false)
+		h.calmDown()
+	}
 
 	h.work(true, 1)
 	h.remove(h.master + live + "Data.fs.old")
@@ -295,6 +313,12 @@ func (h history) removeConfidential() {
 	h.scan()
 	h.requireNoAlarm("the removal of content")
 
+	if isDiskAway {
+		h.mount(directory, away)
+		h.pass(time.Minute)
+		h.calm()
+		h.pruneToNewest(directory)
+	}
 	h.calm() // the standby keeps a packed blob for a day
 	if left := append(h.filesWith(payload(0, tid)), h.filesWith(payload(1, tid))...); left != nil {
 		h.fail("steps: the confidential content is still in %s", left)

@@ -1,6 +1,7 @@
 package sitetest
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"time"
@@ -11,6 +12,47 @@ var heldWarning = regexp.MustCompile(`expired chains? .* kept for`)
 
 const heldWarningAfter = 7 * day
 
+// whyRetained returns why a policy with that keep-within is sure to retain a recovery point, or "". newest is the
+// newest point of the site. A day of the policy may have 23 hours.
+func (l ledger) whyRetained(within time.Duration, point, newest claim) string {
+	if name := l.names[point.name]; name != "" {
+		return "has the name " + name
+	}
+	if age := newest.Created.Sub(point.Created); age < within-time.Hour {
+		return fmt.Sprintf("is %.1f days before the newest, with keep-within %dd", age.Hours()/24, within/day)
+	}
+	return ""
+}
+
+// leastAge returns the age of an increment that retention is sure of, whether it judges by the recovery points of the
+// increment's copy or by those of all copies that are up.
+func (s *site) leastAge(c claim) time.Duration {
+	var own, all []time.Time
+	for _, o := range s.claims {
+		if o.isOver || o.Content == nil {
+			continue
+		}
+		if o.where == c.where {
+			own = append(own, o.Created)
+		}
+		if o.where == c.where || o.where != s.down && slices.Contains(s.stores(), o.where) {
+			all = append(all, o.Created)
+		}
+	}
+	return min(ageAmong(own, c.Created), ageAmong(all, c.Created))
+}
+
+// ageAmong counts from the newest of some points, and takes the longest pause for no longer than the second longest.
+func ageAmong(points []time.Time, point time.Time) time.Duration {
+	slices.SortFunc(points, time.Time.Compare)
+	pauses := []time.Duration{day, day}
+	for i, next := range points[1:] {
+		pauses = append(pauses, next.Sub(points[i]))
+	}
+	slices.Sort(pauses)
+	return points[len(points)-1].Sub(point) - pauses[len(pauses)-1] + pauses[len(pauses)-2]
+}
+
 // expired returns the last increment of each chain of a copy that retention is sure to have no use for.
 func (s *site) expired(where string) (ends []claim) {
 	all, isNeeded := s.increments(where), map[position]bool{}
@@ -18,6 +60,9 @@ func (s *site) expired(where string) (ends []claim) {
 		if s.leastAge(c) <= s.keeps(where) {
 			isNeeded[c.Content.Full] = true
 		}
+	}
+	for name := range s.names {
+		isNeeded[s.points[name].Content.Full] = true
 	}
 	for _, c := range slices.Backward(all) { // the bases of a patch come before it
 		if isNeeded[c.Content.Full] && c.Content.Patch != nil && s.Patches.in(where) && !s.hasWhole(c) {
@@ -97,17 +142,6 @@ func (s *site) requirePolicy(problems []string) {
 		warns := func(problem string) bool { return heldWarning.MatchString(problem) && copyName.MatchString(problem) }
 		if time.Since(s.heldSince[kept]) > heldWarningAfter && !slices.ContainsFunc(problems, warns) {
 			s.fail("alarms: the chain of %s has been held for over a week, and check does not warn of that", kept)
-		}
-	}
-}
-
-// requireSince fails unless a copy has each increment that the master has made since a time and still has, from the
-// copy's first one on.
-func (s *site) requireSince(where string, since time.Time) {
-	first := s.increments(where)[0]
-	for _, c := range s.increments(s.master + repository) {
-		if _, ok := s.claims[where+c.name]; !ok && c.Created.After(since) && c.name > first.name {
-			s.fail("alarms: check is OK, but %s has never got %s", where, c.name)
 		}
 	}
 }
