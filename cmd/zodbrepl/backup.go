@@ -165,8 +165,8 @@ func runBackup(ctx context.Context, o *backupOptions, out *ui.Console, turn *ful
 		return nil, asService(ctx, b.runLive(ctx))
 	}
 	b.housekeeping = h
-	defer b.auditTurn(ctx) // last, and without the locks of the backup
-	h.fillLater(b)
+	defer h.fillOrQueue(ctx, b)
+	defer b.auditTurn(ctx) // after the backup, and without its locks
 	doc, err := b.runOnce(ctx, turn)
 	if doc.Action == "" && auditor.MayBeDamage(err) && b.auditTurn(ctx) {
 		doc, err = b.runOnce(ctx, turn)

@@ -62,7 +62,6 @@ type fullTurn struct {
 func backupAll(ctx context.Context, r *app.Request) error {
 	var turn *fullTurn
 	h := &housekeeping{}
-	defer h.fill(ctx)
 	do := app.ActionOf(func(ctx context.Context, o *backupOptions, out *ui.Console) (any, error) {
 		return runBackup(ctx, o, out, turn, h)
 	})
@@ -74,6 +73,7 @@ func backupAll(ctx context.Context, r *app.Request) error {
 	}
 	turn = &fullTurn{}
 	h.backUpOthers = func(ctx context.Context, storage string) { backUpOthers(ctx, r, storage) }
+	defer h.fillQueued(ctx)
 	b := app.NewBatch(r)
 	b.Run(ctx, r.Jobs, do)
 	if turn.come = turn.storage != "" && ctx.Err() == nil; turn.come {

@@ -27,8 +27,8 @@ func isStartedByTimer() bool { return strings.HasPrefix(os.Getenv("TRIGGER_UNIT"
 type housekeeping struct {
 	backUpOthers func(ctx context.Context, storage string) // all other databases of the command; nil: there are none
 
-	unfilledMu sync.Mutex // several databases are backed up at once
-	unfilled   []*backup  // see fillLater
+	queueMu sync.Mutex // several databases are backed up at once
+	queue   []*backup  // see fillOrQueue
 
 	mu   sync.Mutex // held during a round of backups
 	next time.Time  // when the next round is due; zero: no work has begun
@@ -55,22 +55,26 @@ func (h *housekeeping) run(ctx context.Context, b *backup, work func()) {
 	work()
 }
 
-// fillLater leaves the gaps in the copies of a database to fill. That may take hours, and so must not delay the
-// backups of the other databases, nor the hooks and notifications of this one.
-func (h *housekeeping) fillLater(b *backup) {
-	if h == nil {
+// fillOrQueue fills the gaps in the copies of a database. That may take hours, so with several databases it is left
+// to fillQueued, which follows the backups of all.
+func (h *housekeeping) fillOrQueue(ctx context.Context, b *backup) {
+	if h == nil || h.backUpOthers == nil {
+		h.fill(ctx, b)
 		return
 	}
-	h.unfilledMu.Lock()
-	defer h.unfilledMu.Unlock()
-	h.unfilled = append(h.unfilled, b)
+	h.queueMu.Lock()
+	defer h.queueMu.Unlock()
+	h.queue = append(h.queue, b)
 }
 
-// fill is the last step of the command.
-func (h *housekeeping) fill(ctx context.Context) {
-	for _, b := range h.unfilled {
-		h.run(ctx, b, func() { b.audit.Fill(ctx) })
+func (h *housekeeping) fillQueued(ctx context.Context) {
+	for _, b := range h.queue {
+		h.fill(ctx, b)
 	}
+}
+
+func (h *housekeeping) fill(ctx context.Context, b *backup) {
+	h.run(ctx, b, func() { b.audit.Fill(ctx) })
 }
 
 func (h *housekeeping) untilNext() time.Duration {

@@ -128,7 +128,9 @@ func TestAChainThatOnlyTheRecoveryKeyReadsIsReportedAndHeld(t *testing.T) {
 	s.days("FFFF")
 	s.use("VAULT", "WRITE")
 	s.wait(24)
-	require.Contains(t, s.run(0, "backup"), "they cannot be sent")
+	hook := newReceiver(t)
+	require.Contains(t, s.run(0, "backup --webhook "+hook.URL), "they cannot be sent")
+	require.Contains(t, hook.notifications(t), "warning")
 	s.wait(24)
 	require.Empty(t, s.run(0, "backup"), "one mail is enough")
 
@@ -348,9 +350,9 @@ func TestRetireNeedsNoDiscardForChainsThatNoPolicyRetains(t *testing.T) {
 		options string
 		code    int
 	}{
-		"the expired bases of a patch":  {"", 0},
+		"the expired bases of a patch":   {"", 0},
 		"those with a policy in its URL": {"&keep-last=2", 0},
-		"not those of a former vault":   {"&keep-last=-1", 3},
+		"not those of a former vault":    {"&keep-last=-1", 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newPacking(t, "directory", 2)

@@ -8,6 +8,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/heal"
 	"zodbrepl/internal/health/placement"
 	"zodbrepl/internal/repo/marks"
 )
@@ -28,8 +29,11 @@ func findHoles(ctx context.Context, repo *repository.Repository, past *repositor
 	}
 	oldest := placement.Chain{Full: past.Increments[0].Entry.Data.Chain}
 	first := placement.Copy{Policy: keep.Retains, Chains: []placement.Chain{oldest}}
-	if first.GivenUp, err = marks.GivenUp(ctx, repo.Source(), past.Listing); err != nil {
-		return h, err
+	first.GivenUp = past.Listing.Pruned
+	if heal.IsLocal(repo.Source()) { // only a repository has skipped entries, and that is on this host
+		if first.GivenUp, err = marks.GivenUp(ctx, repo.Source(), past.Listing); err != nil {
+			return h, err
+		}
 	}
 	if site != nil {
 		first.From = site.OwedFrom(ctx)
