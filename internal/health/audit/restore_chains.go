@@ -35,14 +35,13 @@ func (r *restorer) restoreChains(ctx context.Context, s *survey) {
 
 // giveUp records that no copy has a vanished chain, and forgets the chain. A new disk has not lost it.
 func (r *restorer) giveUp(ctx context.Context, was auditstate.Reach) error {
-	emptied, wasEmptied := r.of.Emptied(ctx)
-	if emptied.IsNewDisk {
+	if emptied, _ := r.of.Emptied(ctx); emptied.IsNewDisk {
 		r.Log.Info("only the former disk has a chain", "repository", r.Place, "chain", was.Stamp)
 		return r.of.ReplaceReaches(ctx, []auditstate.Reach{was}, nil)
 	}
 
 	loss := auditstate.Healing{At: r.now, Lost: string(was.Stamp), LostReach: was}
-	loss.MayBeSealed = wasEmptied && slices.ContainsFunc(r.donors(false), Copy.isSealed)
+	loss.MayBeSealed = r.mayBeOtherDisk(ctx) && slices.ContainsFunc(r.donors(false), Copy.isSealed)
 	r.Log.Warn("backups have vanished, and "+loss.WhoHasLoss(), "repository", r.Place, "chain", was.Stamp,
 		"next", findCause)
 	if _, err := r.of.AddHealing(ctx, loss, r.now); err != nil {
@@ -85,11 +84,16 @@ func (r *restorer) restoreChain(ctx context.Context, was auditstate.Reach, s *su
 	return cmp.Or(obstacle, errNoCopy)
 }
 
+// mayBeOtherDisk reports whether the records may be those of a disk that was at the path of the copy before.
+func (r *restorer) mayBeOtherDisk(ctx context.Context) bool {
+	return r.of.WasEmptied(ctx) || len(r.of.AwayDisks(ctx)) > 0
+}
+
 // checkChainDonor returns nil if the entries of a vanished chain may come from a donor, and fs.ErrNotExist if they
-// must not. An emptied copy may be a new disk, and entries would make it miss files that it has never had. So it takes
+// must not. Entries would make another disk miss files that it has never had. So a copy that may be one takes
 // them only from a donor that can also give the data.
 func (r *restorer) checkChainDonor(ctx context.Context, donor Copy, was auditstate.Reach) error {
-	needsData := r.of.WasEmptied(ctx)
+	needsData := r.mayBeOtherDisk(ctx)
 	if donor.Err != nil {
 		return donor.Err
 	}
