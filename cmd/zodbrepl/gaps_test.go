@@ -292,6 +292,26 @@ func TestAPruneKeepsTheBeginningOfAChainThatIsRetained(t *testing.T) {
 	}
 }
 
+// The records do not show when the rest of the chain was made. Only the listing of OLD shows that it has expired.
+func TestTheBeginningOfAChainExpiresWithItsRest(t *testing.T) {
+	s := newGappy(t, "directory", "keep-within: 60h\nprune-targets: true")
+	s.words["VAULT"] = "file://" + s.words["OLD"] + "?keep-last=-1"
+	s.use("VAULT", "WRITE")
+	s.days("F")
+	s.wait(24 * 30) // so that the later pause counts
+	s.days("F")
+	s.use("VAULT")
+	s.days("d")
+	s.wait(24 * 30)
+	s.days("F")
+	s.failOver()
+	s.use("VAULT", "WRITE")
+	s.days("Fd")
+	s.requireSound("READ", "FFd")
+	require.Empty(t, s.run(0, "prune -r WRITE --keep-within 60h"))
+	s.requireQuiet()
+}
+
 func TestWhatAPruneHasGivenUpComesBackOnlyOnRequest(t *testing.T) {
 	s := newGappy(t, "directory", "keep-last: 9\nprune-targets: true")
 	s.days("FdFF")

@@ -148,6 +148,15 @@ func (s siteRecords) OwedFrom(ctx context.Context) history.Name {
 	return auditstate.Of{Repository: repo, Copy: s.pruned.String()}.OwedFrom(ctx, true)
 }
 
+// Expired implements placement.Site.
+func (s siteRecords) Expired(ctx context.Context) []history.Range {
+	repo, ok := s.options.mastersRepository()
+	if !ok {
+		return nil
+	}
+	return auditstate.Of{Repository: repo, Copy: s.pruned.String()}.Expired(ctx)
+}
+
 // Known implements placement.Site. The copy of another database has nothing in common with the master's copies.
 func (s siteRecords) Known(ctx context.Context) placement.Known {
 	repo, ok := s.options.mastersRepository()

@@ -19,6 +19,7 @@ type holes struct {
 	entries []history.Range
 	own     placement.Copy
 	known   placement.Known
+	expired []history.Range // see placement.Site
 }
 
 // findHoles asks site, which may be nil, only if there are any.
@@ -50,6 +51,7 @@ func findHoles(ctx context.Context, repo *repository.Repository, past *repositor
 	h.own.From = first.From
 	if site != nil {
 		h.known = site.Known(ctx)
+		h.expired = site.Expired(ctx)
 	}
 	return h, nil
 }
@@ -84,6 +86,7 @@ func unlisted(past *repository.Past) (missing []history.Range) {
 func (h holes) incomplete(names []repository.NamedMoment) map[repository.Stamp]bool {
 	chains := map[repository.Stamp]bool{}
 	h.known.Names = names
+	h.own.GivenUp = marks.Join(h.own.GivenUp, h.expired)
 	for _, v := range placement.Decide(h.own, h.known) {
 		chains[v.Stamp] = v.Presence == placement.Part && v.IsMissed()
 	}

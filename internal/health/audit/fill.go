@@ -71,6 +71,7 @@ func (s Site) Fill(ctx context.Context, c Copy, f Filling) {
 type filler struct {
 	*scope
 	policy placement.Policy
+	missed []history.Name // the chains of the last findGap, by the records
 }
 
 func (fl *filler) note(ctx context.Context, gap auditstate.Gap) {
@@ -110,6 +111,7 @@ func (fl *filler) findGap(ctx context.Context, stock placement.Copy, recorded au
 	if hasEarlier && stock.From == placement.Beginning {
 		fl.noteRefilling(ctx)
 	}
+	fl.missed = missed
 	if len(missed) == 0 {
 		return auditstate.Gap{}
 	}
@@ -137,7 +139,7 @@ func (fl *filler) noteRefilling(ctx context.Context) {
 // send returns what is left of a gap.
 func (fl *filler) send(ctx context.Context, gap auditstate.Gap, f Filling) auditstate.Gap {
 	o := backfill.Options{Target: fl.Place, Dir: fl.Dir, Repository: fl.Repository, Retains: fl.policy,
-		OnlyGaps: true, From: gap.From, Deleted: fl.of.Deleted(ctx), Patches: fl.TakesPatches,
+		OnlyGaps: true, From: gap.From, Expired: fl.of.Expired(ctx), Patches: fl.TakesPatches,
 		Space: fl.reserveGuard(), Log: fl.Log}
 	for _, c := range fl.donors(false) {
 		if c.Err == nil {
@@ -150,6 +152,16 @@ func (fl *filler) send(ctx context.Context, gap auditstate.Gap, f Filling) audit
 	res, err := backfill.Run(ctx, o)
 	if errors.Is(err, fault.Busy) || errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
 		return gap // another run is sending them, or the next one continues
+	}
+
+	if len(res.Unread) == 0 { // the records alone would suspect those chains each day, and hold them
+		var expired []history.Range
+		for _, v := range res.Expired {
+			if slices.Contains(fl.missed, v.Full) {
+				expired = append(expired, v.Lacking())
+			}
+		}
+		fl.noteExpired(ctx, expired)
 	}
 
 	unsent := slices.DeleteFunc(res.Unsent, backfill.Unsent.IsUnsuited) // only a hold can keep those

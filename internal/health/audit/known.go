@@ -54,6 +54,13 @@ func (sc *scope) records() Records {
 	return r
 }
 
+// noteExpired records entries that the copy is not to be sent. After a failure, a later round judges them again.
+func (sc *scope) noteExpired(ctx context.Context, entries []history.Range) {
+	if len(entries) > 0 {
+		_ = sc.of.NoteExpired(ctx, entries, sc.records().Known(ctx).Chains)
+	}
+}
+
 // stockOf returns the chains of a catalog, without those of which repozo -k has left only the entries.
 func stockOf(c *catalog.Catalog, policy placement.Policy) placement.Copy {
 	stock := placement.Of(c.Repo, c.Past, policy)
@@ -74,7 +81,7 @@ func (sc *scope) stock(ctx context.Context, c *catalog.Catalog, policy placement
 			stock.GivenUp = givenUp
 		}
 	}
-	stock.GivenUp = marks.Join(stock.GivenUp, sc.of.Deleted(ctx))
+	stock.GivenUp = marks.Join(stock.GivenUp, sc.of.Expired(ctx))
 	return stock
 }
 
@@ -83,6 +90,7 @@ func (sc *scope) stock(ctx context.Context, c *catalog.Catalog, policy placement
 func (sc *scope) recordedStock(ctx context.Context) placement.Copy {
 	head := hints.OfTarget(ctx, sc.Repository, sc.of.Copy).Log.Head.Name
 	stock := placement.Copy{Chains: reaching(recordedChains(ctx, sc.Repository, sc.of.Copy), head)}
+	stock.GivenUp = marks.Join(sc.of.Expired(ctx))
 	if sc.of.Read(ctx, auditstate.Present).Since.IsZero() {
 		stock.From = placement.Beginning
 	}

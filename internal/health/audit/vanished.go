@@ -65,8 +65,8 @@ func (ex *examiner) findVanished(ctx context.Context, s *survey) error {
 	isNotMissed := func(was auditstate.Reach) bool { return slices.Contains(notMissed, was) }
 	s.vanished = slices.DeleteFunc(s.vanished, isNotMissed)
 	reaches = slices.DeleteFunc(reaches, isNotMissed)
-	if len(notMissed) > 0 && !isOtherDisk && ex.Policies().OfShip == nil {
-		_ = ex.of.NoteDeleted(ctx, notMissed, reaches) // after a failure they may be sent again
+	if len(notMissed) > 0 && !isOtherDisk && ex.Policies().OfShip == nil { // it would be sent them again
+		ex.noteExpired(ctx, entriesOf(notMissed))
 	}
 	_ = s.memos.ReplaceReaches(ctx, known, reaches) // a full disk must not stop a prune; the known ones then stay
 
@@ -75,6 +75,13 @@ func (ex *examiner) findVanished(ctx context.Context, s *survey) error {
 		s.vanished = nil
 	}
 	return unread
+}
+
+func entriesOf(chains []auditstate.Reach) (all []history.Range) {
+	for _, r := range chains {
+		all = append(all, history.Range{First: r.Chain, Last: r.Last.Name})
+	}
+	return all
 }
 
 // isUnknownAmong reports whether a chain is none of the known ones, and older than one of them.

@@ -36,7 +36,7 @@ const (
 	maxReach = 16 << 20 // bytes of an Away
 )
 
-// encode returns the file of a Reach, an Away or a deletion.
+// encode returns the file of a Reach, an Away or an expiry.
 func (o Of) encode(r any) (name string, content []byte) {
 	content, _ = json.Marshal(r) // it has only numbers and strings
 	return o.File(fmt.Sprintf("%s%.16x", reachExt, sha256.Sum256(content))), content
@@ -52,7 +52,7 @@ func (o Of) Reaches(ctx context.Context) ([]Reach, error) {
 type reachFiles struct {
 	reaches []Reach
 	away    []Away
-	deleted []deletion
+	expired []expiry
 }
 
 func (o Of) readReaches(ctx context.Context) (found reachFiles, _ error) {
@@ -65,12 +65,12 @@ func (o Of) readReaches(ctx context.Context) (found reachFiles, _ error) {
 		}
 		var r Reach
 		var a Away
-		var d deletion
+		var e expiry
 		b, unread := backend.ReadSmall(ctx, o.Repository, name, maxReach)
-		for _, form := range []any{&r, &a, &d} {
+		for _, form := range []any{&r, &a, &e} {
 			_ = json.Unmarshal(b, form) // the name shows damage
 		}
-		asDeletion, _ := o.encode(d)
+		asExpiry, _ := o.encode(e)
 		asReach, _ := o.encode(r)
 		asAway, _ := o.encode(a)
 		switch {
@@ -78,8 +78,8 @@ func (o Of) readReaches(ctx context.Context) (found reachFiles, _ error) {
 			found.reaches = append(found.reaches, r)
 		case name == asAway:
 			found.away = append(found.away, a)
-		case name == asDeletion:
-			found.deleted = append(found.deleted, d)
+		case name == asExpiry:
+			found.expired = append(found.expired, e)
 		case unread == nil, errors.Is(unread, fault.Corrupt):
 			_ = o.Repository.Remove(ctx, name)
 		case !errors.Is(unread, fs.ErrNotExist): // else a later one has replaced it

@@ -47,6 +47,14 @@ func (v Verdict) IsMissed() bool {
 // IsOffered reports whether the copy gets a chain if a person asks for all that it retains.
 func (v Verdict) IsOffered() bool { return v.Presence != Whole && v.Retention != Expired }
 
+// Lacking returns the entries of the chain that the copy does not have.
+func (v Verdict) Lacking() history.Range {
+	if v.Presence == Part {
+		return history.Range{First: v.Has.Next(), Last: v.Last}
+	}
+	return history.Range{First: v.Full, Last: v.Last}
+}
+
 // Decide returns a verdict for each chain that a copy has or that is known, the oldest first.
 func Decide(c Copy, known Known) []Verdict {
 	chains := merged(slices.Concat(c.Chains, known.Chains))

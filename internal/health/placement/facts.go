@@ -59,6 +59,8 @@ type Known struct {
 type Site interface {
 	// OwedFrom returns the Copy.From of the pruned copy.
 	OwedFrom(ctx context.Context) history.Name
+	// Expired returns entries that the pruned copy does not have, and that are known to have expired there.
+	Expired(ctx context.Context) []history.Range
 	// Known returns what the other copies know. It contacts none of them.
 	Known(ctx context.Context) Known
 }

@@ -37,10 +37,10 @@ type Options struct {
 	Repository backend.Dir
 	Retains    placement.Policy
 	// OnlyGaps sends only the chains that the target misses, from its first one on, or from the entry From, and
-	// without the entries in Deleted. Otherwise it gets all that it retains.
+	// without the entries in Expired. Otherwise it gets all that it retains.
 	OnlyGaps bool
 	From     history.Name
-	Deleted  []history.Range
+	Expired  []history.Range
 
 	Patches  bool // the target takes patches
 	Space    *reserve.Guard
@@ -54,6 +54,8 @@ type Result struct {
 	Sent, Resumed, BlobBytes int64
 	Unsent                   []Unsent
 	Unread                   []Unread
+	// Expired are the chains of which the target has not all, and that its policy does not retain.
+	Expired []placement.Verdict
 }
 
 // Unread is a donor whose chains are not known.
@@ -128,10 +130,11 @@ func (res *Result) fill(ctx context.Context, o Options, donors []*donor, files *
 		return err
 	}
 	donors, res.Unread = log.related(ctx, donors)
-	chains, err := plan(ctx, log, donors, o)
+	chains, expired, err := plan(ctx, log, donors, o)
 	if err != nil {
 		return err
 	}
+	res.Expired = expired
 
 	s := &sender{Options: o, log: log, donors: donors, files: files, prunes: prunes, unmarked: unmarked,
 		blobs: blobSender{files, newBlobIndex(o.Target)}, isFresh: map[repository.Stamp]bool{}}

@@ -43,8 +43,9 @@ func idOf(inc repository.Increment) chainID {
 	return chainID{entry: inc.Entry.Data.Chain}
 }
 
-// plan returns the chains that the target is to get, the oldest first.
-func plan(ctx context.Context, log *targetLog, donors []*donor, o Options) ([]*chain, error) {
+// plan returns the chains that the target is to get, the oldest first, and Result.Expired.
+func plan(ctx context.Context, log *targetLog, donors []*donor, o Options) (chains []*chain,
+	expired []placement.Verdict, _ error) {
 	set := chainSet{}
 	set.addStored(log.Catalog)
 	for _, d := range donors {
@@ -52,30 +53,32 @@ func plan(ctx context.Context, log *targetLog, donors []*donor, o Options) ([]*c
 	}
 	names, err := repository.ReadNames(ctx, log.place) // the shipment has copied them
 	if err != nil && o.Retains != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, d := range donors {
 		if err := set.markNamed(ctx, d.Catalog, names); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 
 	target := log.stock
 	target.Policy = o.Retains
 	target.From = o.From
-	target.GivenUp = marks.Join(target.GivenUp, o.Deleted)
+	target.GivenUp = marks.Join(target.GivenUp, o.Expired)
 	verdicts := map[repository.Stamp]placement.Verdict{}
 	for _, v := range placement.Decide(target, placement.Known{Chains: set.parts(), Names: names}) {
 		verdicts[v.Stamp] = v
+		if v.Retention == placement.Expired && v.Presence != placement.Whole {
+			expired = append(expired, v)
+		}
 	}
-	var chains []*chain
 	for _, c := range set.sorted() {
 		if v := verdicts[c.full.Stamp]; log.takes(c, v, o.OnlyGaps) {
 			c.isGivenUp = v.Presence == placement.GivenUp
 			chains = append(chains, c)
 		}
 	}
-	return chains, nil
+	return chains, expired, nil
 }
 
 // RetainsAll reports whether a policy retains a recovery point of each chain of a repository.
