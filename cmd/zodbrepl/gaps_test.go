@@ -115,8 +115,9 @@ func TestShipAllSendsTheChainThatABackupHasSkipped(t *testing.T) {
 	require.Equal(t, "F", s.shape("repo"), "a target may have far more than a repository without a policy had")
 	require.Empty(t, s.run(0, "ship -r OLD --all --target repo"))
 	s.requireSound("repo", "FdFdF")
-	s.days("d")
-	s.requireSound("repo", "FdFdFd")
+	s.days("dd")
+	s.requireSound("repo", "FdFdFdd")
+	s.requireQuiet()
 }
 
 func TestAChainThatOnlyTheRecoveryKeyReadsIsReportedAndHeld(t *testing.T) {

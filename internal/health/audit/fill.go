@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/health/placement"
@@ -47,6 +48,7 @@ func (s Site) Fill(ctx context.Context, c Copy, f Filling) {
 	gap := recorded
 	if f.stock != nil {
 		gap = fl.findGap(ctx, *f.stock, recorded)
+		fl.noteRefilling(ctx, *f.stock)
 	}
 
 	if gap.Exists() {
@@ -98,18 +100,11 @@ func (fl *filler) findGap(ctx context.Context, stock placement.Copy, recorded au
 	}
 
 	var missed []history.Name
-	hasEarlier := false
 	for _, v := range placement.Decide(stock, fl.records().Known(ctx)) {
-		if v.Full == (history.Name{}) || v.Full.Compare(newest) >= 0 { // the newest chain is left to the shipments
-			continue
-		}
-		hasEarlier = hasEarlier || v.Presence != placement.Whole
-		if v.IsMissed() {
+		// The newest chain is left to the shipments.
+		if v.IsMissed() && v.Full != (history.Name{}) && v.Full.Compare(newest) < 0 {
 			missed = append(missed, v.Full)
 		}
-	}
-	if hasEarlier && stock.From == placement.Beginning {
-		fl.noteRefilling(ctx)
 	}
 	fl.missed = missed
 	if len(missed) == 0 {
@@ -123,15 +118,24 @@ func (fl *filler) findGap(ctx context.Context, stock placement.Copy, recorded au
 	return gap
 }
 
-// noteRefilling lets the warning of an emptied repository end, once the chains of all targets are known. From then on
-// the record of the gap shows what is missing.
-func (fl *filler) noteRefilling(ctx context.Context) {
-	for _, name := range fl.records().Others {
-		if len(recordedChains(ctx, fl.Repository, name)) == 0 {
-			return
-		}
+// noteRefilling lets the warning of an emptied repository end, if the targets have chains from before the loss. With a
+// policy, the record of the gap then shows what is still missing. Without one, a person must have copied them all.
+func (fl *filler) noteRefilling(ctx context.Context, stock placement.Copy) {
+	loss, wasEmptied := fl.of.Emptied(ctx)
+	if !fl.IsOwn || !wasEmptied || loss.IsRefilling {
+		return
 	}
-	if h, _ := fl.of.Emptied(ctx); !h.IsRefilling {
+	records := fl.records()
+	isUnknown := func(target string) bool { return len(recordedChains(ctx, fl.Repository, target)) == 0 }
+	if slices.ContainsFunc(records.Others, isUnknown) {
+		return
+	}
+
+	known := records.Known(ctx)
+	isEarlier := func(c placement.Chain) bool { return c.Stamp < repository.StampAt(loss.At) }
+	stock.Policy = fl.policy
+	isLeft := slices.ContainsFunc(placement.Decide(stock, known), placement.Verdict.IsOffered)
+	if fl.policy != nil && isLeft || !isLeft && slices.ContainsFunc(known.Chains, isEarlier) {
 		_ = fl.of.NoteRefilling(ctx) // the next round tries again
 	}
 }
@@ -178,13 +182,13 @@ func (fl *filler) send(ctx context.Context, gap auditstate.Gap, f Filling) audit
 	return left
 }
 
-// endLosses ends the warnings of the lost chains that are back. After a failure, the next round does.
+// endLosses ends the warnings of the lost chains that are back, or have expired. After a failure, the next round does.
 func (fl *filler) endLosses(ctx context.Context) {
 	reaches, _ := fl.of.Reaches(ctx)
+	settled := append(entriesOf(reaches), fl.of.Expired(ctx)...)
 	_ = fl.of.EndHealings(ctx, func(h auditstate.Healing) bool {
-		return h.Lost != "" && slices.ContainsFunc(reaches, func(r auditstate.Reach) bool {
-			return r.Chain == h.LostReach.Chain && r.Last.Compare(h.LostReach.Last.Name) >= 0
-		})
+		hasIt := func(entries history.Range) bool { return entries.Has(h.LostReach.Last.Name) }
+		return h.Lost != "" && slices.ContainsFunc(settled, hasIt)
 	})
 }
 

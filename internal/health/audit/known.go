@@ -113,9 +113,9 @@ func (sc *scope) expired(ctx context.Context, c *catalog.Catalog, missing []audi
 		}
 	}
 
+	known := placement.Known{Chains: append(chains, sc.records().Known(ctx).Chains...), Names: names}
 	isExpired := map[repository.Stamp]bool{}
-	stock := stockOf(c, sc.Policies().OfPrune)
-	for _, v := range placement.Decide(stock, placement.Known{Chains: chains, Names: names}) {
+	for _, v := range placement.Decide(stockOf(c, sc.Policies().OfPrune), known) {
 		isExpired[v.Stamp] = v.Retention == placement.Expired
 	}
 	return slices.DeleteFunc(slices.Clone(missing), func(was auditstate.Reach) bool { return !isExpired[was.Stamp] })
