@@ -313,6 +313,17 @@ func TestTheBeginningOfAChainExpiresWithItsRest(t *testing.T) {
 	s.requireQuiet()
 }
 
+func TestAFullBackupThatHasLostItsEntryExpiresWithItsDeltas(t *testing.T) {
+	s := newGappy(t, "directory", "")
+	for _, kind := range "FdF" {
+		s.wait(24 * 100)
+		s.grow(string(kind))
+	}
+	require.NoError(t, os.Remove("repo/log/00001-0000000001"))
+	s.run(0, "prune -r repo --keep-within 40d")
+	require.Equal(t, "F", s.shape("repo"))
+}
+
 func TestWhatAPruneHasGivenUpComesBackOnlyOnRequest(t *testing.T) {
 	s := newGappy(t, "directory", "keep-last: 9\nprune-targets: true")
 	s.days("FdFF")

@@ -69,7 +69,11 @@ func (p *prune) decide(ctx context.Context, held map[repository.Stamp][]string) 
 		if p.Keep == (Keep{}) {
 			because("all", count)
 		}
-		for n := count; n > 0; n-- {
+		// A full backup that has lost its entry is judged with its deltas. Alone, it would seem to precede a pause.
+		goesWithDeltas := slices.ContainsFunc(p.orphans, func(o orphans) bool {
+			return o.expiredFull == c.Stamp && o.stays == "" && count == 1
+		})
+		for n := count; n > 0 && !goesWithDeltas; n-- {
 			for _, word := range kept[i][n-1].names() {
 				because(word, n)
 			}

@@ -28,6 +28,9 @@ import (
 // orphans are the increments of a chain that cannot be recovered, because others have removed a part before them, such
 // as a find -mtime.
 type orphans struct {
+	// expiredFull is their full backup, if that has lost its entry and has expired with them.
+	expiredFull repository.Stamp
+
 	of    repository.Stamp // of the chain that can be recovered up to there; "": none of it can
 	incs  []repository.Increment
 	stays string // why; "": they go
@@ -93,6 +96,10 @@ func (p *prune) findOrphans(ctx context.Context, held map[repository.Stamp][]str
 		}
 		var err error
 		o.haveExpired = p.haveExpired(incs, retained())
+		hasLostFull := o.haveExpired && incs[0].Kind != history.Full
+		if full := p.lostFull(incs[0]); hasLostFull && !slices.Contains(retained(), full) {
+			o.expiredFull = full
+		}
 		switch reasons := held[o.incs[0].Stamp]; {
 		case !p.Orphans && !o.haveExpired:
 			o.stays = "incomplete: see --orphans"
