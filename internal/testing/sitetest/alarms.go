@@ -51,7 +51,7 @@ func (s *site) noteResult(host, job string, code int) {
 	case job == "verify" && host == s.standby && s.down == directory:
 		s.missed[text] = "^verify of .* failed without a result"
 	case job == "verify" && host == s.master && (code != 0 || slices.Contains(s.stores(), s.down)):
-		s.missed[text] = "has not been verified"
+		s.missed[text] = "has not been verified|^the audit of .* failed without a result"
 	}
 }
 

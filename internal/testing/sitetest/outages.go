@@ -24,6 +24,10 @@ var absences = []ordinary{
 // outageLengths lie on both sides of the 32 days after which a target is forgotten, and of keepWithin.
 var outageLengths = []time.Duration{6 * time.Hour, 3 * day, 35 * day, 60 * day, 150 * day}
 
+// someBlobs is randomBlobs without the object 2. In a real database too, several packs leave some transaction in
+// place; a standby that has missed them needs one to recognise its database.
+func (h history) someBlobs() []uint64 { return pick(h, nil, []uint64{1}, []uint64{3}, []uint64{1, 3}) }
+
 // missBackups takes a target away for three packs. One chain gets a name; it may be the one of which the target has
 // the beginning. After each of the first packs, the hosts may change roles.
 func (h history) missBackups(where string, roleChanges int) {
@@ -35,7 +39,7 @@ func (h history) missBackups(where string, roleChanges int) {
 			if i == named {
 				h.commitAndName()
 			}
-			h.work(true, h.randomBlobs()...)
+			h.work(true, h.someBlobs()...)
 			if i < roleChanges {
 				h.changeRoles()
 			}
@@ -107,7 +111,7 @@ func (h history) loseRepository() {
 // has got a chain. The master's key cannot read the chain in the bucket.
 func (h history) missSealedChain() {
 	h.outage(directory, func() {
-		h.work(true, h.randomBlobs()...)
+		h.work(true, h.someBlobs()...)
 		h.commit()
 		h.run(h.master, "backup", "--full") // the shipment to the directory fails
 		h.observe()
@@ -117,7 +121,7 @@ func (h history) missSealedChain() {
 
 // commitAndName makes a backup with a name. A target may be down, so the exit code does not count.
 func (h history) commitAndName() {
-	h.commit(h.randomBlobs()...)
+	h.commit(h.someBlobs()...)
 	time.Sleep(time.Second)
 	name, had := fmt.Sprint("point-", len(h.points)), h.files
 	h.run(h.master, "backup", "--name", name)
