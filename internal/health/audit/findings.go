@@ -13,7 +13,7 @@ import (
 	"zodbrepl/internal/sys/crashpoint"
 )
 
-// reporter brings the findings of a copy, and what its record says about them, in line with one assessment.
+// reporter updates the findings of a copy, and what its record says about them, from one assessment.
 type reporter struct {
 	*scope
 	found      assessment

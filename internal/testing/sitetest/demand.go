@@ -39,7 +39,7 @@ func (l ledger) forgetCopy(where string) {
 	maps.DeleteFunc(l.lastPruned, func(path, _ string) bool { return strings.HasPrefix(path, where) })
 }
 
-// notePoints brings the ledger up to date after some commands. before has the gaps that they have found.
+// notePoints updates the ledger after some commands. before has the gaps that they have found.
 func (s *site) notePoints(before []gap) {
 	for _, c := range s.claims {
 		if c.isOver || c.Content == nil {
