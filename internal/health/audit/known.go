@@ -113,10 +113,19 @@ func (sc *scope) expired(ctx context.Context, c *catalog.Catalog, missing []audi
 		}
 	}
 
-	known := placement.Known{Chains: append(chains, sc.records().Known(ctx).Chains...), Names: names}
-	isExpired := map[repository.Stamp]bool{}
-	for _, v := range placement.Decide(stockOf(c, sc.Policies().OfPrune), known) {
-		isExpired[v.Stamp] = v.Retention == placement.Expired
+	stock := stockOf(c, sc.Policies().OfPrune)
+	had := slices.Concat(stock.Chains, chains)
+	all := append(chains, sc.records().Known(ctx).Chains...)
+	// A prune counts the pauses between the chains of its own copy. Those of other copies can only keep a chain.
+	own := slices.DeleteFunc(slices.Clone(all), func(known placement.Chain) bool {
+		return !slices.ContainsFunc(had, func(c placement.Chain) bool { return c.Stamp == known.Stamp })
+	})
+
+	isKept := map[repository.Stamp]bool{}
+	for _, view := range [][]placement.Chain{own, all} {
+		for _, v := range placement.Decide(stock, placement.Known{Chains: view, Names: names}) {
+			isKept[v.Stamp] = isKept[v.Stamp] || v.Retention != placement.Expired
+		}
 	}
-	return slices.DeleteFunc(slices.Clone(missing), func(was auditstate.Reach) bool { return !isExpired[was.Stamp] })
+	return slices.DeleteFunc(slices.Clone(missing), func(was auditstate.Reach) bool { return isKept[was.Stamp] })
 }
