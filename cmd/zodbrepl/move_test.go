@@ -77,6 +77,10 @@ func (m move) try(t *testing.T, kind string) {
 	if m.isPromoted && m.isBare { // without its state, the status of its time as a standby is that of another node
 		printed = regexp.MustCompile(`.*the former master does not follow yet.*\n`).ReplaceAllString(printed, "")
 	}
+	if m.repository == "outdated" && strings.HasPrefix(kind, "encrypted") { // only the target has the late backup
+		require.Regexp(t, "^[^\n]*is missing retained chains.*ship --all --key RECOVERY.KEY[^\n]*\n$", printed)
+		printed = s.run(0, "ship --all --key keys/recovery.key -r c/repo --target WRITE --node-name "+m.host)
+	}
 	require.Empty(t, printed)
 
 	refused := 3

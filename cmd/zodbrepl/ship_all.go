@@ -44,13 +44,18 @@ func (o olderChains) fillGaps(ctx context.Context, a *auditor.Runner) {
 		a.Fill(ctx)
 		return
 	}
-	if o.DB.Configured.Repository.Name == "" { // the targets have the key of the command line
-		a.FillFrom(ctx, nil)
-		return
+	open := o.openDonors
+	if o.DB.Configured.Repository.Name == "" {
+		if !slices.ContainsFunc(o.DB.Targets, func(t site.Address) bool { return o.DB.AsSource(t) != t }) {
+			a.FillFrom(ctx, nil) // the audit opens the targets with the key of the command line
+			return
+		}
+		open = o.openTypedDonors
 	}
+
 	var opened []backend.Place
 	a.FillFrom(ctx, func(where site.Address) []backend.Place {
-		donors := o.openDonors(ctx, cmp.Or(where, o.DB.Repository))
+		donors := open(ctx, cmp.Or(where, o.DB.Repository))
 		opened = append(opened, donors...)
 		return donors
 	})
@@ -167,7 +172,23 @@ func (o olderChains) openDonors(ctx context.Context, target site.Address) []back
 		if where.LeadsTo(target) || isOptional && !app.IsPresent(where.Dir) {
 			continue
 		}
-		if place, err := o.openDonor(ctx, where); err != nil {
+		if place, err := o.openDonor(ctx, where, o.DB.AsConfigured(where)); err != nil {
+			o.warnOfUnread(target, err)
+		} else {
+			donors = append(donors, place)
+		}
+	}
+	return donors
+}
+
+// openTypedDonors opens the copies of the command line besides one. The option key replaces the key in a URL.
+func (o olderChains) openTypedDonors(ctx context.Context, target site.Address) []backend.Place {
+	donors := o.openDonors(ctx, target)
+	for _, where := range o.DB.Targets {
+		if where.LeadsTo(target) {
+			continue
+		}
+		if place, err := o.openDonor(ctx, o.DB.AsSource(where), where); err != nil {
 			o.warnOfUnread(target, err)
 		} else {
 			donors = append(donors, place)
@@ -177,10 +198,9 @@ func (o olderChains) openDonors(ctx context.Context, target site.Address) []back
 }
 
 // openDonor opens a copy with the key of the command line, or else as it is configured: it may have another key pair.
-func (o olderChains) openDonor(ctx context.Context, where site.Address) (backend.Place, error) {
+func (o olderChains) openDonor(ctx context.Context, where, configured site.Address) (backend.Place, error) {
 	to := o.to
 	to.MayBegin = true // a new target has no chains
-	configured := o.DB.AsConfigured(where)
 	if configured.Key != "" && configured.Key != where.Key {
 		place, err := transport.OpenWith(where.String(), to)
 		if err != nil {
