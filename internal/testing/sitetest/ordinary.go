@@ -223,10 +223,12 @@ func (s *site) expireAll() {
 
 // missMount leaves an empty mount point for a while. The disk then hides what was written there.
 func (h history) missMount(where string) {
+	first := h.first[where]
 	disk := h.unmount(where)
 	h.work(h.IntN(3) == 0, h.randomBlobs()...)
 	h.pass(pick(h, time.Hour, 2*day))
 	h.mount(where, disk)
+	h.first[where] = first // the empty mount point may have got older chains than the disk has ever had
 	h.pass(time.Minute)
 	h.work(false)
 }

@@ -291,11 +291,16 @@ func (h history) removeConfidential(isDiskAway bool) {
 	h.work(false, 1)
 	tid := h.db[len(h.db)-1].tid
 	h.pass(day)
+	const onlyAway = "only the disk that is away has a chain"
 	var away medium
 	if isDiskAway {
+		had := h.increments(directory)
 		away = h.unmount(directory)
 		h.missedExchange = h.standby
 		h.work(false)
+		if len(h.missingIn(had, h.stores()...)) > 0 { // both disks seem to be one file system
+			h.missed[onlyAway] = h.nameOf(directory) + ".*lost backups of the chain"
+		}
 		h.calmDown()
 	}
 
@@ -311,9 +316,12 @@ func (h history) removeConfidential(isDiskAway bool) {
 	h.removeDiverged(h.master)
 	h.removeDiverged(h.standby)
 	h.scan()
-	h.requireNoAlarm("the removal of content")
+	if h.missed[onlyAway] == "" {
+		h.requireNoAlarm("the removal of content")
+	}
 
 	if isDiskAway {
+		delete(h.missed, onlyAway)
 		h.mount(directory, away)
 		h.pass(time.Minute)
 		h.calm()

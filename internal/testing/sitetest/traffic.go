@@ -94,7 +94,8 @@ func (s *site) meterDay(work func()) {
 }
 
 // requireReadOnce fails if the blob list of an old chain was downloaded. On a small site, that fits into the budget.
-// Only the extension of locks may read one: that of a base of the newest chain, if the repository has pruned it.
+// If the repository has pruned a list, it may be read for the extension of the locks of a base of the newest chain,
+// and by the first audit after its chain has been sent again.
 func (s *site) requireReadOnce(m meter, began time.Time) {
 	all := s.increments(bucket)
 	newest := s.newestChain(bucket)
@@ -106,7 +107,8 @@ func (s *site) requireReadOnce(m meter, began time.Time) {
 		list := bucket + c.Content.Blobs.File
 		isBase := slices.ContainsFunc(stack, func(b claim) bool { return b.Content.Full == c.Content.Full })
 		_, isLocal := s.files[s.master+repository+c.Content.Blobs.File]
-		if isBase && m.locks[list] && !isLocal {
+		isNew := s.files[list].Written.After(began.Add(-day))
+		if isBase && m.locks[list] && !isLocal || isNew && !isLocal {
 			continue
 		}
 		if c.Content.Full.path() < newest.path() && m.keys[list] {
