@@ -300,7 +300,6 @@ func TestShipAllFillsABucketThatDeniesDeletions(t *testing.T) {
 			s.words["WRITE"] += "&lock=35d"
 			prepare(s)
 			s.use("OLD", "WRITE")
-			s.run(0, "backup")
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
 			ctx = crashpoint.With(ctx, func(at string) {
@@ -308,6 +307,7 @@ func TestShipAllFillsABucketThatDeniesDeletions(t *testing.T) {
 					stop()
 				}
 			})
+			runUntil(ctx, []string{"zodbrepl", "backup"}, t.Output(), t.Output()) // it is stopped if it fills a gap
 			require.NotZero(t, runUntil(ctx, []string{"zodbrepl", "ship", "--all"}, t.Output(), t.Output()))
 			s.bucket.Reset()
 			require.Empty(t, s.run(0, "ship --all"))

@@ -29,7 +29,7 @@ func TestCheckReadsTheLocksFromTheBucket(t *testing.T) {
 	s.run(0, master)
 	s.bucket.Reset()
 	require.Contains(t, s.run(0, "status A -r repo --target WRITE&lock=1d"), "; encrypted, locked until")
-	require.LessOrEqual(t, len(s.bucket.Requests()), 3, "%v", s.bucket.Requests())
+	require.LessOrEqual(t, len(s.bucket.Requests()), 3+2, "two are about old versions: %v", s.bucket.Requests())
 	require.Regexp(t, "the object lock of .* ends at", s.run(1, "check -r WRITE&lock=35d"))
 
 	s.bucket.Intercept(func(r *s3test.Request) s3test.Fault {
