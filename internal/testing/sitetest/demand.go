@@ -152,7 +152,8 @@ func (s *site) owed() []gap {
 func (s *site) requireRetained() {
 	owed := s.owed()
 	s.failForGaps("after two calm days", slices.DeleteFunc(slices.Clone(owed), gap.needsKey))
-	if len(owed) == 0 {
+	mayBeRetained := func(c claim) bool { return s.increments(c.where) != nil && s.leastAge(c) <= s.keeps(c.where) }
+	if len(owed) == 0 && !slices.ContainsFunc(s.sealedGaps(s.ledger, s.stores()), mayBeRetained) {
 		return
 	}
 
@@ -161,21 +162,42 @@ func (s *site) requireRetained() {
 	}
 	s.query(s.master, &result, "check")
 	s.note("problems: %+v", result.Findings)
-	var step string
+	asking := slices.DeleteFunc(result.Findings, func(f struct{ Finding, Remedy string }) bool {
+		return !shipWithKey.MatchString(f.Remedy)
+	})
 	for _, g := range owed {
-		at := slices.IndexFunc(result.Findings, func(f struct{ Finding, Remedy string }) bool {
-			return regexp.MustCompile(s.nameOf(g.where)).MatchString(f.Finding) && shipWithKey.MatchString(f.Remedy)
-		})
-		if at < 0 {
+		namesCopy := func(f struct{ Finding, Remedy string }) bool {
+			return regexp.MustCompile(s.nameOf(g.where)).MatchString(f.Finding)
+		}
+		if !slices.ContainsFunc(asking, namesCopy) {
 			s.failForGaps("check does not name the copy and suggest ship --all with recovery.key, although", []gap{g})
 		}
-		step = shipWithKey.FindString(result.Findings[at].Remedy)
+	}
+	if len(asking) == 0 {
+		return
 	}
 
-	s.typeCommand(s.master, command.FindString(step))
+	s.typeCommand(s.master, command.FindString(shipWithKey.FindString(asking[0].Remedy)))
 	s.observe()
 	s.pass(time.Minute)
 	s.failForGaps("after the step of check", s.owed())
+}
+
+// sealedGaps returns the points that some copies are missing, and that only the bucket has, whatever their age.
+func (m model) sealedGaps(l ledger, copies []string) (all []claim) {
+	for _, where := range copies {
+		if l.first[where] == "" || where == bucket {
+			continue
+		}
+		for _, point := range l.points {
+			isOwed := point.Content.Full.path() >= max(l.first[where], l.givenUp[where])
+			if isOwed && slices.Equal(m.holders(point, copies), []string{bucket}) {
+				point.where = where
+				all = append(all, point)
+			}
+		}
+	}
+	return all
 }
 
 var shipWithKey = regexp.MustCompile(`zodbrepl ship .*(--all.*--key|--key.*--all).*`)

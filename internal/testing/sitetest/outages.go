@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -71,6 +72,8 @@ func (h history) missBackupsInVault() {
 func (h history) rotateDisks(changesRoles bool) {
 	away, longTurn := h.unmount(directory), h.IntN(2)
 	h.missedExchange = h.standby
+	const unknownDisk = "the new master does not know the disks, and no copy in use has the chain"
+	var problems []string
 	for turn := range 2 {
 		h.work(true)
 		h.commitAndName()
@@ -88,9 +91,30 @@ func (h history) rotateDisks(changesRoles bool) {
 
 		away = h.mount(directory, away)
 		h.pass(time.Minute)
+		if stamps := h.withoutPlainCopy(h.ledger, h.stores()); changesRoles && stamps != nil {
+			chains := strings.Join(stamps, "|")
+			h.missed[unknownDisk] = h.nameOf(directory) + ".*lost backups of the chain (" + chains + ")"
+		}
+		problems = h.calm()
+	}
+
+	delete(h.missed, unknownDisk)
+	if changesRoles && problems != nil { // the warning of a loss must end by itself
+		h.pass(30 * day)
 		h.calm()
 	}
 	h.dropNames()
+}
+
+// withoutPlainCopy returns the stamps of the chains with a point that none of some copies but the bucket has.
+func (m model) withoutPlainCopy(l ledger, copies []string) (stamps []string) {
+	for _, point := range l.points {
+		if !slices.ContainsFunc(m.holders(point, copies), func(where string) bool { return where != bucket }) {
+			stamp, _, _ := strings.Cut(l.fileOf(point.Content.Full), ".")
+			stamps = append(stamps, stamp)
+		}
+	}
+	return stamps
 }
 
 // loseRepository replaces the master's repository by an empty directory. The targets have its chains.

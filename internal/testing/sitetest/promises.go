@@ -56,8 +56,13 @@ func (s *site) settle(injuries ...injury) {
 		s.followSteps(injuries...)
 	}
 	s.giveUp()
-	// The next audit may restore a dispensable file, and must renew the old lock that a file has on the tape.
-	awaitsAudit := func(n need) bool { return s.isDispensable(n) || fromTape[n.path()] && s.harmOf(n) == unlocked }
+	// The next audit may restore a dispensable file, and must renew the old lock that a file has on the tape. It also
+	// passes an entry from the tape on to a copy that had given it up.
+	awaitsAudit := func(n need) bool {
+		isOnTape := slices.ContainsFunc(s.stores(), func(where string) bool { return fromTape[where+n.name] })
+		hasOldLock := fromTape[n.path()] && s.harmOf(n) == unlocked
+		return s.isDispensable(n) || hasOldLock || isOnTape && s.harmOf(n) == removed
+	}
 	if slices.ContainsFunc(s.needs(s.stores()...), awaitsAudit) {
 		s.pass(day)
 		s.followSteps()
@@ -107,6 +112,16 @@ func (s *site) judge(n need, suffered harm, e examination) {
 		return o != n && o.describesOthers() && len(s.sources(o, s.stores()...)) == 0
 	}) {
 		return // nothing tells its hash any more
+	}
+	hasVanishedWith := func(c claim) bool {
+		_, isNeeded := c.needs[n.name]
+		full, hasFull := s.claims[n.where+c.Content.Full.path()]
+		others := slices.DeleteFunc(s.stores(), func(where string) bool { return where == n.where })
+		return (isNeeded || c.name == n.name) && hasFull && s.isGone(full) &&
+			slices.Equal(s.holders(full, others), []string{bucket})
+	}
+	if slices.ContainsFunc(s.increments(n.where), hasVanishedWith) {
+		return // the entries and lists of a vanished chain return with its data, which takes recovery.key
 	}
 	for _, source := range s.sources(n, append(s.stores(), s.master+live)...) {
 		if !source.isSealed() || source == n {
