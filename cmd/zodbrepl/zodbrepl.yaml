@@ -8,6 +8,10 @@
 # between hosts, so it does not belong in a file that hosts share. A database cannot override this setting.
 # node-name: zeo-0
 
+# The zone of times that are given without one, and of the status page: an IANA name. Without it they are UTC.
+# A database cannot override this setting.
+# time-zone: Europe/Berlin
+
 # Settings for all databases; each database may override them.
 
 # How increments are compressed: gzip, zstd (smaller and faster, but repozo cannot read it) or none.

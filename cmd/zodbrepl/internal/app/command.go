@@ -124,7 +124,7 @@ type Common struct {
 	DryRun                        bool
 	Jobs, parallel                int
 	Storage, ConfigPath, NodeName string
-	Key                           string
+	Key, TimeZone                 string
 
 	ui.OutputOptions
 	placeOptions
@@ -173,7 +173,7 @@ func (c *Command) FlagsOf(o Options) []cli.Flag {
 		return flags
 	}
 	flags = slices.Concat(flags, shared.hookFlags(c.Is),
-		[]cli.Flag{shared.StorageFlag(), shared.ConfigFlag(), shared.nodeNameFlag()})
+		[]cli.Flag{shared.StorageFlag(), shared.ConfigFlag(), shared.nodeNameFlag(), shared.TimeZoneFlag()})
 	if c.Is.Has(ForEach) {
 		flags = append(flags, IntFlag(&shared.parallel, "parallel", 1,
 			"work on `N` databases of the configuration at the same time"))

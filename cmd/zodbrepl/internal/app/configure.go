@@ -131,7 +131,7 @@ func (v *Values) Configure() (several []config.Storage, err error) {
 	case len(selected) == 1:
 		return nil, v.setStorage(file, selected[0])
 	case is.Has(ForEach | ForAll), is.Has(Recovers) && (IsDirectory(v.Text("output")) || v.IsOn("if-missing")):
-		return selected, v.setFrom(file, selected[0], "parallel", "node-name")
+		return selected, v.setFrom(file, selected[0], "parallel", "node-name", "time-zone")
 	case is.Has(Recovers):
 		return nil, ambiguous(file.Path, selected, "\nto recover all of them, create a directory, and give it with -o")
 	}

@@ -36,7 +36,7 @@ var OptionGroups = []group{
 	{"Encryption", "key"},
 	{"SSH", "accept-new-host-key ssh-command"},
 	{"Output and logging", "json verbose log-format log-level"},
-	{"Configuration", "storage config parallel node-name"},
+	{"Configuration", "storage config parallel node-name time-zone"},
 }
 
 // has reports whether the group has that option of a command.

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/lowimpact"
 	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/transport"
 )
 
@@ -50,6 +51,7 @@ var plainSettings = []Setting{
 	{"jobs", nil},
 	{"parallel", nil},
 	{"node-name", nodename.Check},
+	{"time-zone", func(name string) error { _, err := timezone.Load(name); return err }},
 	{"nice", func(level string) error { _, err := lowimpact.ParsePriority(strings.ToLower(level)); return err }},
 	{"full-every", isAge},
 	{"full-above", nil},
@@ -132,7 +134,7 @@ func (c *Command) OptionOf(setting string) string {
 		if !c.IsConfigurable() {
 			return
 		}
-		all := c.Settings + " node-name"
+		all := c.Settings + " node-name time-zone"
 		for _, t := range traitSettings {
 			if c.Is.Has(t.is) {
 				all += " " + strings.ReplaceAll(t.settings, "*", c.Name)
@@ -223,6 +225,10 @@ func CheckValues(file config.File) error {
 			if s.Name == "node-name" && value.Own {
 				return Misplaced(file.Path, s, value, fault.New(fault.Usage, "a node has one name for all databases").
 					Remedy("move node-name to the top level of the file"))
+			}
+			if s.Name == "time-zone" && value.Own {
+				return Misplaced(file.Path, s, value, fault.New(fault.Usage, "a site has one zone for all databases").
+					Remedy("move time-zone to the top level of the file"))
 			}
 			if err := s.Validate(trials, value.Values); err != nil {
 				return Misplaced(file.Path, s, value, err)

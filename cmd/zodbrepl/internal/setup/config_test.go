@@ -15,7 +15,7 @@ type textOptions struct{ app.Common }
 
 func (*textOptions) Flags() (flags []cli.Flag) {
 	for _, name := range app.SettingNames() {
-		if name != "node-name" { // package app adds this option
+		if name != "node-name" && name != "time-zone" { // package app adds these options
 			flags = append(flags, app.TextFlag(new(string), name, "", ""))
 		}
 	}
