@@ -51,6 +51,12 @@ const (
 	namedBlobs = 100 // missing blobs that are logged one by one
 )
 
+// The most that a brief drill copies.
+const (
+	sampleBlobs = 20
+	sampleBytes = 256 << 20
+)
+
 // replacedExt ends the name of the directory that gets the blobs of replaced outputs. It also ends that of the list of
 // those that are still to be moved there, which is beside the output.
 const replacedExt = ".replaced"
@@ -168,6 +174,9 @@ func (r *recovery) bringBlobs(ctx context.Context) error {
 	if err := r.refuseLacking(ctx, "so is the blob directory "+dir); err != nil {
 		return err
 	}
+	if r.samplesBlobs {
+		want = sampleOf(want, r.named.Len())
+	}
 	r.warnOfAnother()
 	tree, err := r.makeBlobs(dir)
 	if err != nil {
@@ -175,6 +184,25 @@ func (r *recovery) bringBlobs(ctx context.Context) error {
 	}
 	defer tree.Close()
 	return r.put(ctx, tree, want)
+}
+
+// sampleOf yields at most sampleBlobs of n blobs, evenly spread, of at most sampleBytes together.
+func sampleOf(all iter.Seq2[blob.Blob, error], n int) iter.Seq2[blob.Blob, error] {
+	return func(yield func(blob.Blob, error) bool) {
+		seen, taken, bytes := 0, 0, int64(0)
+		for b, err := range all {
+			seen++
+			isDue := taken < sampleBlobs && taken*n < seen*sampleBlobs
+			if err == nil && (!isDue || bytes+b.Size > sampleBytes) {
+				continue
+			}
+			taken++
+			bytes += b.Size
+			if !yield(b, err) {
+				return
+			}
+		}
+	}
 }
 
 // warnOfAnother warns if the output is new and the blob directory is not. It may be that of another Data.fs: somebody

@@ -40,6 +40,9 @@ type DrillOptions struct {
 	// Reserve returns the bytes that must stay free in Scratch. It is called only once Place has responded, so it may
 	// read there. nil: none must.
 	Reserve func() int64
+	// Brief makes it a short trial, which is no evidence and writes nothing to Place: it recovers the newest moment
+	// with a sample of its blobs, checks the other blobs by name and size, and does not examine the objects.
+	Brief bool
 	// AcceptDangling makes the references to missing objects that the drill finds no fault, now and later.
 	AcceptDangling bool
 	// RecordDamage gets the fault that the drill has found, and reports whether the repository has a finding of it
@@ -90,6 +93,10 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 		d.first, res.Moments = nil, res.Moments[:0]
 		prunes = catalog.WatchPrunes(ctx, o.Place)
 		err = d.recoverBoth(ctx, &res)
+	}
+	if o.Brief {
+		res.OK = err == nil
+		return res, err
 	}
 	isFault := fault.IsUnusable(err) || errors.Is(err, fault.Diverged)
 	isRepository := len(log.Entries) > 0 || d.first != nil // and not any directory
@@ -160,6 +167,9 @@ func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) (err err
 			return failedTrial(at, err)
 		}
 		res.Moments = append(res.Moments, m)
+		if d.Brief {
+			return nil
+		}
 		if at = d.earlier(ctx, m.LastTID); at.TID == 0 || len(res.Moments) == 2 {
 			return nil
 		}
@@ -209,6 +219,7 @@ func (d *drill) recover(ctx context.Context, dir string, at Moment) (m repositor
 		return m, err
 	}
 	start, r := time.Now(), newRecovery(o, d.Scratch)
+	r.samplesBlobs = d.Brief
 	if err := r.run(ctx); err != nil {
 		return m, err
 	}
@@ -248,7 +259,7 @@ func (d *drill) check(ctx context.Context, r *recovery, isNewest bool, m *reposi
 	if m.Boundary, err = repository.BoundaryOf(f, report.End, report.LastTID); err != nil {
 		return err
 	}
-	if err := d.compare(f, r.increments, m); err != nil {
+	if err := d.compare(f, r.increments, m); err != nil || d.Brief {
 		return err
 	}
 	if err := d.examine(ctx, objects.StateOf(f, report.End, current), isNewest, m); err != nil {
@@ -274,7 +285,11 @@ func (d *drill) hasRoom(ctx context.Context, o RecoverOptions) error {
 	if reserve > 0 {
 		who += ", with a reserve of " + units.Bytes(reserve) + " for the site,"
 	}
-	err := durable.RequireSpace(d.Scratch, (r.res.Size+r.res.BlobBytes)/10*11+reserve, who)
+	blobBytes := r.res.BlobBytes
+	if d.Brief {
+		blobBytes = min(blobBytes, sampleBytes)
+	}
+	err := durable.RequireSpace(d.Scratch, (r.res.Size+blobBytes)/10*11+reserve, who)
 	if errors.Is(err, unix.ENOSPC) {
 		return fault.New(nil, "").Because(err).Remedy("give a directory with more free space: --scratch DIR")
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
@@ -68,6 +69,26 @@ func TestADrillProvesTheNewestMomentAndAnEarlierOne(t *testing.T) {
 		_, err := drill(t, s.Repo, scratch)
 		require.NoError(t, err)
 	}
+}
+
+func TestABriefDrillCopiesSomeBlobsAndIsNoEvidence(t *testing.T) {
+	s := newBlobSite(t)
+	s.history()
+	var oids []filestorage.OID
+	for oid := range filestorage.OID(45) {
+		oids = append(oids, 6000+oid)
+	}
+	last := s.commit(oids...)
+	s.backup()
+	before, scratch := restoretest.Tree(t, string(s.Repo)), t.TempDir()
+
+	res, err := restore.Drill(t.Context(), restore.DrillOptions{Place: s.Repo, Scratch: scratch, Brief: true})
+	require.NoError(t, err)
+	require.Len(t, res.Moments, 1)
+	require.Equal(t, last, res.Moments[0].LastTID)
+	require.EqualValues(t, 20, res.Moments[0].Blobs)
+	require.Equal(t, before, restoretest.Tree(t, string(s.Repo)))
+	require.Empty(t, restoretest.FileNames(t, scratch))
 }
 
 func TestADrillOfASingleMomentAndOfNothing(t *testing.T) {

@@ -222,7 +222,8 @@ type recovery struct {
 	chain      []repository.Increment // that they are the beginning of
 	lease      *repository.Lease      // on them
 
-	scratch string // of the drill that this recovery belongs to; "": it is no trial
+	scratch      string // of the drill that this recovery belongs to; "": it is no trial
+	samplesBlobs bool   // it copies only some: see sampleOf
 
 	reused reused
 	common int64                // position up to which the old output has the bytes of the moment
