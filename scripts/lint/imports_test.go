@@ -184,6 +184,7 @@ var allowed = []struct{ from, to string }{
 		"restore/node restore/rejoin restore/repair restore/standby fixtures"},
 
 	{"cmd/zodbrepl/internal/app", "internal/... cmd/zodbrepl/internal/config cmd/zodbrepl/internal/journald " +
+		"cmd/zodbrepl/internal/service " +
 		"cmd/zodbrepl/internal/site cmd/zodbrepl/internal/supervise cmd/zodbrepl/internal/ui " +
 		"cmd/zodbrepl/internal/web filestorage incremental incremental/backend incremental/codec " +
 		"incremental/finding incremental/hints incremental/repository incremental/retention restore " +
@@ -195,10 +196,13 @@ var allowed = []struct{ from, to string }{
 	{"cmd/zodbrepl/internal/copysearch", "internal/... cmd/zodbrepl/internal/app cmd/zodbrepl/internal/config " +
 		"cmd/zodbrepl/internal/site cmd/zodbrepl/internal/ui filestorage incremental/backend incremental/hints " +
 		"incremental/history incremental/repository restore"},
-	{"cmd/zodbrepl/internal/daemon", "internal/... restore/monitor"},
+	{"cmd/zodbrepl/internal/daemon", "internal/... cmd/zodbrepl/internal/service restore/monitor"},
 	{"cmd/zodbrepl/internal/journald", ""},
 	{"cmd/zodbrepl/internal/render", "internal/... cmd/zodbrepl/internal/ui filestorage incremental/history " +
 		"incremental/repository restore/diff restore/export restore/monitor restore/node restore/standby"},
+	{"cmd/zodbrepl/internal/runner", "internal/... cmd/zodbrepl/internal/service incremental/backend " +
+		"incremental/hints incremental/repository restore/monitor restore/node"},
+	{"cmd/zodbrepl/internal/service", "internal/... incremental/backend restore/node"},
 	{"cmd/zodbrepl/internal/setup", "internal/... cmd/zodbrepl/internal/app cmd/zodbrepl/internal/config " +
 		"cmd/zodbrepl/internal/site cmd/zodbrepl/internal/ui restore/monitor restore/node transport " +
 		"transport/encrypted"},

@@ -6,16 +6,15 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/timeout"
-	"zodbrepl/restore/node"
 )
 
 const reportedExt = ".zodbrepl-reported"
@@ -41,10 +40,7 @@ func (c *Common) ReportedStores() (stores []notify.Store) {
 // mustHoldNode returns an error unless the directory of a Data.fs is writable and has a file of that node. A record in
 // an empty mount point would be hidden by the next mount, and would silence the next outage.
 func mustHoldNode(data string) error {
-	if !slices.ContainsFunc([]string{data, data + ".lock", node.StatePath(data)}, func(file string) bool {
-		_, err := os.Lstat(file)
-		return err == nil
-	}) {
+	if !service.HasNode(data) {
 		return fmt.Errorf("%s does not exist", data)
 	}
 	if err := unix.Access(filepath.Dir(data), unix.W_OK); err != nil {
