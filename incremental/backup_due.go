@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/diskspace"
+	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/internal/zodb/patch"
 )
 
@@ -69,6 +70,9 @@ const (
 	fullAgain = 12 * time.Hour
 )
 
+// localNow returns the time of the run in the zone of the site, or else in that of this host.
+func (r *run) localNow() time.Time { return r.now.In(timezone.SiteOr(time.Local)) }
+
 // weigh brings the weight of the newest chain in the hint up to date.
 func (r *run) weigh(ctx context.Context, last history.Record) error {
 	if last.Data.Chain != r.dir.Hint.Chain.Chain {
@@ -104,7 +108,7 @@ func (r *run) findDue(ctx context.Context, last history.Record) DueFull {
 	if chain.Due.IsZero() {
 		chain.Due = now
 	}
-	waits := !r.Policy.At.has(r.now.Local()) && now.Sub(chain.Due).Abs() < fullWaits
+	waits := !r.Policy.At.has(r.localNow()) && now.Sub(chain.Due).Abs() < fullWaits
 	if waits || now.Sub(chain.Tried).Abs() < fullAgain {
 		return DueFull{}
 	}
@@ -120,10 +124,10 @@ func (r *run) dueReason(ctx context.Context, last history.Record) (string, error
 	if err == nil && last.Format == history.PatchFormat {
 		var full history.Record
 		if full, err = r.dir.History.Read(ctx, chain.Chain); err == nil && full.Data != nil && full.Data.Patch != nil {
-			return r.Policy.reasonOnPatch(*full.Data.Patch, chain.Bytes, chain.Deltas, r.now.Local()), nil
+			return r.Policy.reasonOnPatch(*full.Data.Patch, chain.Bytes, chain.Deltas, r.localNow()), nil
 		}
 	}
-	return r.Policy.reason(chain, r.now.Local()), err
+	return r.Policy.reason(chain, r.localNow()), err
 }
 
 // dueDepth leaves some packs until the limit, at which commits would have to wait for the whole file.
@@ -140,11 +144,11 @@ func (p FullPolicy) reasonOnPatch(on history.Patch, whole, deltas int64, now tim
 
 // reason returns why a full is due after that chain, "" if none is.
 func (p FullPolicy) reason(chain *hints.ChainSize, now time.Time) string {
-	begun := chain.Full.Local()
+	begun := chain.Full.In(now.Location())
 	// Days are counted by the calendar: a nightly run may be some seconds early.
 	if p.Every.Hours == 0 && p.Every.Minutes == 0 {
 		year, month, day := begun.Date()
-		begun = time.Date(year, month, day, 0, 0, 0, 0, time.Local)
+		begun = time.Date(year, month, day, 0, 0, 0, 0, now.Location())
 	}
 	switch percent := float64(p.Above); {
 	case p.Every != (retention.Age{}) && repository.IsAhead(begun, now):

@@ -29,7 +29,8 @@ func (o *fullOptions) fullFlags() []cli.Flag {
 		app.PercentFlag(&o.fullAbove, "full-above",
 			"write a full backup when the deltas of the newest chain exceed `PERCENT` of the size of its full backup"),
 		app.TextFlag(&o.fullAt, "full-at", "", "write a full backup that is due only at these `TIMES` of the day: "+
-			"02:00-05:00, in local time. One that is two days overdue is written at any time"),
+			"02:00-05:00, in the site's time-zone, or else this host's. "+
+			"One that is two days overdue is written at any time"),
 	}
 }
 

@@ -48,7 +48,7 @@ at damage; --tail lists the transactions after the damage.
 FILE is a Data.fs, or a file that rejoin has saved (DATA.FS.diverged-TID).
 Without FILE, it reads the Data.fs of the configured database (--storage).`,
 		Example: "zodbrepl inspect --tail -n 20 -f /srv/zeo/Data.fs\n" +
-			"zodbrepl inspect --from 2024-03-01-10 --to 2024-03-01-11 --records \\\n   -f /srv/zeo/Data.fs\n" +
+			"zodbrepl inspect --from \"2024-03-01 10:00\" --to 11:00 --records \\\n   -f /srv/zeo/Data.fs\n" +
 			"zodbrepl inspect --tail --description /Plone/news -f /srv/zeo/Data.fs",
 		Codes:   []int{4},
 		Usual:   "tail count from to records",
@@ -82,7 +82,7 @@ func (o *inspectOptions) Flags() []cli.Flag {
 		app.BoolFlag(&o.records, "records", "also list the data records of each transaction"),
 		app.BoolFlag(&o.JSON, "json",
 			"print a JSON object on each line: the transactions, then one of type \"end\" if the end was reached"),
-		o.StorageFlag(), o.ConfigFlag(),
+		o.StorageFlag(), o.ConfigFlag(), o.TimeZoneFlag(),
 	}
 }
 
@@ -129,7 +129,7 @@ func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err
 	now, err := app.HostNow()
 	if to = ^to; err == nil && o.since != "" {
 		var v moment.Value
-		v, err = app.ParseBound("--from", o.since, 0, now, log)
+		v, err = app.ParseStart("--from", o.since, now, log)
 		from, _ = v.Span()
 		if err == nil && v.Before {
 			err = fault.New(fault.Usage, "inspect: --from does not take before:").
@@ -139,7 +139,7 @@ func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err
 	if err != nil || o.until == "" {
 		return from, to, err
 	}
-	v, err := app.ParseBound("--to", o.until, from, now, log)
+	v, err := app.ParseEnd("--to", o.until, from, now, log)
 	_, to = v.Span()
 	return from, to, err
 }

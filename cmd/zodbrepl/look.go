@@ -122,7 +122,7 @@ func (o *objectOptions) lookRequest(p *ui.StepProgress) (r browse.Request, err e
 	if err != nil {
 		return r, err
 	}
-	v, err := app.ParseBound("--since", o.since, 0, now, r.Log)
+	v, err := app.ParseStart("--since", o.since, now, r.Log)
 	if r.Since, _ = v.Span(); v.TID == 0 && !v.Before {
 		r.Since--
 	}

@@ -44,7 +44,7 @@ removed since. Repositories of repozo can be recovered too.
 
 At a terminal, without --at, recover shows the last transactions and asks for
 the recovery point. It never asks that with --json, --dry-run or --stdout.
-If this host is not in UTC, it asks what a time without a zone means.
+Without time-zone, a host that is not in UTC asks for the zone of a time.
 
 With --blobs, the blobs are in DIR before DATA.FS refers to them. Blobs that
 DIR already has with the right size are not copied, and only --deep reads

@@ -10,11 +10,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 )
@@ -146,4 +148,21 @@ func TestAWatchSearchesItsSource(t *testing.T) {
 	_, page := visit(h.Handler(), "/")
 	_, page = visit(h.Handler(), "/"+html.UnescapeString(between(page, `<p class="scriptless"><a href="`, `"`)))
 	require.Len(t, commands(page), 2)
+}
+
+func TestThePagesShowAndReadTimesInTheZoneOfTheSite(t *testing.T) {
+	timezone.SetSite(func() (*time.Location, error) { return timezone.Load("Asia/Tokyo") })
+	defer timezone.SetSite(nil)
+	b, _ := searched(t, "editor", "/Plone/one", "/Plone/two")
+	b.Set(monitor.Site{Storage: "main", Read: time.Date(2024, 3, 1, 12, 0, 0, 0, time.UTC)})
+
+	_, page := visit(b.Handler(), "/transactions?from=2024-03-01+19:02&to=19:02")
+	require.Contains(t, page, "2024-03-01 19:02:00 JST")
+	require.Contains(t, page, "/Plone/one")
+	require.NotContains(t, page, "/Plone/two")
+
+	_, page = visit(b.Handler(), "/")
+	require.Contains(t, page, "as of 2024-03-01 21:00:00 JST")
+	require.Contains(t, page, "From (Asia/Tokyo)")
+	require.NotContains(t, page, "UTC")
 }

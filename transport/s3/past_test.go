@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/internal/testing/s3test"
 )
 
@@ -27,6 +28,14 @@ func TestLockAndAsOfAreResolvedOrRefused(t *testing.T) {
 		require.Equal(t, "s3://b/p?"+c[0]+"="+c[2], at.String())
 		require.Equal(t, c[0] == "lock", at.Name() == "s3://b/p")
 	}
+}
+
+func TestAsOfWithoutAZoneIsInThatOfTheSite(t *testing.T) {
+	timezone.SetSite(func() (*time.Location, error) { return timezone.Load("Europe/Berlin") })
+	defer timezone.SetSite(nil)
+	at, err := parse("s3://b/p?as-of=2026-03-01T10:30:00")
+	require.NoError(t, err)
+	require.Equal(t, "s3://b/p?as-of=2026-03-01T09:30:00Z", at.String())
 }
 
 func viewOf(t *testing.T, s *s3test.Server, at time.Time) *Bucket {

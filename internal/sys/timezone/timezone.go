@@ -14,20 +14,28 @@ import (
 	_ "time/tzdata"
 )
 
-// Load returns the zone with an IANA name, which may be in lower case. It refuses names whose meaning depends on the
-// host, such as Local.
+// Load is Find for the zone of a site. It refuses a name whose meaning depends on the host, such as localtime.
 func Load(name string) (*time.Location, error) {
 	first, _, _ := strings.Cut(strings.ToLower(name), "/")
-	isOfHost := slices.Contains([]string{"local", "localtime", "posixrules", "posix", "right"}, first)
-	if !isOfHost && regexp.MustCompile(`^(?i)[a-z][a-z0-9_+-]*(/[a-z0-9_+-]+){0,2}$`).MatchString(name) {
-		for _, spelling := range []string{name, titled(name), strings.ToUpper(name)} {
-			if zone, err := time.LoadLocation(spelling); err == nil {
-				return zone, nil
-			}
+	zone, ok := Find(name)
+	if !ok || slices.Contains([]string{"local", "localtime", "posixrules", "posix", "right"}, first) {
+		return nil, fmt.Errorf("%.100q is no time zone: give an IANA name such as Europe/Berlin, America/New_York "+
+			"or UTC", name)
+	}
+	return zone, nil
+}
+
+// Find returns the zone with a name of the zone database, which may be in lower case.
+func Find(name string) (zone *time.Location, ok bool) {
+	if !regexp.MustCompile(`^(?i)[a-z][a-z0-9_+-]*(/[a-z0-9_+-]+){0,2}$`).MatchString(name) {
+		return nil, false
+	}
+	for _, spelling := range []string{name, titled(name), strings.ToUpper(name)} {
+		if zone, err := time.LoadLocation(spelling); err == nil {
+			return zone, true
 		}
 	}
-	return nil, fmt.Errorf("%.100q is no time zone: give an IANA name such as Europe/Berlin, America/New_York or UTC",
-		name)
+	return nil, false
 }
 
 // titled returns a name with a capital at the beginning of each word.

@@ -44,6 +44,7 @@ type written struct {
 	date
 	clock, length time.Duration
 	rounded       bool
+	isStamp       bool // as repozo names its files
 }
 
 // parseCalendar parses a date, a time of day or both, perhaps with a zone.
@@ -57,6 +58,7 @@ func parseCalendar(s string, now time.Time) (Value, error) {
 	if err != nil {
 		return Value{}, err
 	}
+	w.isStamp = stamp(s) != nil
 	var readings []Value
 	for _, w.date = range dates {
 		v, err := w.inZone(zone, now)

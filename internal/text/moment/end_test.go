@@ -20,14 +20,14 @@ func TestAnEndWithoutADateFollowsItsBeginning(t *testing.T) {
 		{"2026-10-25 12:00", "2:30 Europe/Berlin", "2026-10-26T02:30+01:00"}, // the one before was shown twice
 		{"2026-12-01", "today 9:00", "2026-12-27T09:00Z"},
 	} {
-		from, _, err := moment.ParseSpan(c[0], now)
+		from, _, err := parseSpan(c[0], now)
 		require.NoError(t, err)
 		v, err := moment.ParseEnd(c[1], from, now)
 		require.NoError(t, err, c)
 		require.Equal(t, c[2], v.String(), c)
 		require.False(t, v.Yesterday, c)
 	}
-	from, _, _ := moment.ParseSpan("2026-12-01 9:00", now)
+	from, _, _ := parseSpan("2026-12-01 9:00", now)
 	v, err := moment.ParseEnd("9:00:00", from+1<<32, now.In(zone(t, "America/New_York")))
 	require.NoError(t, err)
 	require.Equal(t, 5*time.Hour, v.Local[0].Start.Sub(v.Start))

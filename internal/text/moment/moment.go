@@ -1,7 +1,8 @@
 // Package moment parses tids and times as people and programs write them. docs/recovery-points.md has the forms.
 //
 // It never guesses. A text with two readings, such as 03/04/2026 or a time that the clocks of its zone have shown
-// twice, is an error that lists both. A time without a zone is UTC, and its other readings are returned beside it.
+// twice, is an error that lists both. A time without a zone is in that of the site: see timezone.Site. If the site
+// has none, it is UTC, and its other readings are returned beside it. The stamp of a backup is always UTC.
 // Value.String returns a text that has the same meaning on every host and on every later day.
 package moment
 
@@ -34,6 +35,7 @@ type Value struct {
 	// Relative reports that the meaning of the text depends on the day or on the host.
 	Relative bool
 
+	isStart bool // of a period: the time means its Start
 	undated bool // a time of day alone
 	rounded bool // to microseconds, as ZODB prints the time of a tid
 }
@@ -48,36 +50,39 @@ const (
 var errNoForm = errors.New("neither a tid nor a time")
 
 // Parse parses a moment. The location of now is the zone of the host. An error is of kind Usage.
-func Parse(s string, now time.Time) (Value, error) {
+func Parse(s string, now time.Time) (Value, error) { return parseAs(s, now, false) }
+
+func parseAs(s string, now time.Time, isStart bool) (Value, error) {
 	rest, before := cutPrefixFold(strings.TrimLeft(s, " \t"), beforePrefix)
 	v, err := parse(rest, now)
-	v.setBefore(before)
+	v.setUse(before, isStart)
+	if a, ok := errors.AsType[*ambiguity](err); ok {
+		for i := range a.readings {
+			a.readings[i].setUse(before, isStart)
+		}
+	}
 	if err == nil && v.HasTIDs() {
 		if first, last := v.Span(); last == 0 || before && first == 1 { // 0 would mean the newest
 			err = errors.New("no transaction is that old: tids begin in 1900")
 		}
 	}
 	if err != nil {
-		return Value{}, explain(s, err, before)
+		return Value{}, explain(s, err)
 	}
 	return v, nil
 }
 
-// ParseSpan returns the first and the last tid of a tid or a time: see Value.Span. An error is of kind Usage.
-func ParseSpan(s string, now time.Time) (first, last filestorage.TID, err error) {
-	v, err := ParseBound(s, now)
-	if err != nil {
-		return 0, 0, err
-	}
-	first, last = v.Span()
-	return first, last, nil
-}
-
 // ParseBound is Parse for a caller without a repository: it refuses a name and the newest moment.
-func ParseBound(s string, now time.Time) (Value, error) {
-	v, err := Parse(s, now)
+func ParseBound(s string, now time.Time) (Value, error) { return parseBound(s, now, false) }
+
+// ParseStart is ParseBound for the beginning of a period. The texts of the value, and those in an error, name the
+// beginning of a time instead of its end.
+func ParseStart(s string, now time.Time) (Value, error) { return parseBound(s, now, true) }
+
+func parseBound(s string, now time.Time, isStart bool) (Value, error) {
+	v, err := parseAs(s, now, isStart)
 	if err == nil && !v.HasTIDs() {
-		return Value{}, explain(s, errors.New("only a tid or a time is accepted here"), false)
+		return Value{}, explain(s, errors.New("only a tid or a time is accepted here"))
 	}
 	return v, err
 }
@@ -108,10 +113,10 @@ func parse(s string, now time.Time) (Value, error) {
 	return parseTime(s, now)
 }
 
-func (v *Value) setBefore(before bool) {
-	v.Before = before
+func (v *Value) setUse(before, isStart bool) {
+	v.Before, v.isStart = before, isStart
 	for i := range v.Local {
-		v.Local[i].Before = before
+		v.Local[i].setUse(before, isStart)
 	}
 }
 
@@ -134,11 +139,15 @@ func (v Value) Span() (first, last filestorage.TID) {
 	return first - 1, first - 1
 }
 
-// String returns a value of --at that selects the same recovery point on any host, at any time.
+// String returns a value of --at that selects the same recovery point on any host, at any time. For the beginning of a
+// period, it returns a value with the same beginning.
 func (v Value) String() string {
 	prefix, t := "", v.End.Add(-time.Second)
 	if v.Before {
-		prefix, t = beforePrefix, v.Start
+		prefix = beforePrefix
+	}
+	if v.Before || v.isStart {
+		t = v.Start
 	}
 	switch {
 	case v.Latest:
@@ -172,7 +181,11 @@ func (v Value) Reading(other *time.Location) string {
 		layout = "15:04:05 MST"
 	}
 	t, prefix := v.Start, ""
-	if v.End.Sub(v.Start) > time.Minute && !v.Before {
+	switch {
+	case v.End.Sub(v.Start) <= time.Minute || v.Before:
+	case v.isStart:
+		prefix = "from "
+	default:
 		t, prefix = v.End.Add(-time.Second), "up to "
 	}
 	text, there := prefix+t.Format(time.DateOnly+" "+layout), t.In(other)
@@ -204,7 +217,7 @@ type mistake struct{ what, next string }
 
 func (m *mistake) Error() string { return m.what }
 
-func explain(s string, err error, before bool) error {
+func explain(s string, err error) error {
 	next := `give a tid (16 digits), or a time such as "2024-03-01 10:30 CET", "yesterday 14:00" or "2 hours ago"` +
 		"; a named recovery point is written name:NAME"
 	if m, ok := errors.AsType[*mistake](err); ok {
@@ -212,9 +225,8 @@ func explain(s string, err error, before bool) error {
 	}
 	if a, ok := errors.AsType[*ambiguity](err); ok {
 		var texts []string
-		for i := range a.readings {
-			a.readings[i].Before = before
-			texts = append(texts, a.readings[i].String())
+		for _, v := range a.readings {
+			texts = append(texts, v.String())
 		}
 		next = "give one of them: " + strings.Join(texts, " or ")
 	}

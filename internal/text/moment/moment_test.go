@@ -26,6 +26,12 @@ func zone(t require.TestingT, name string) *time.Location {
 	return location
 }
 
+func parseSpan(s string, now time.Time) (first, last filestorage.TID, err error) {
+	v, err := moment.ParseBound(s, now)
+	first, last = v.Span()
+	return first, last, err
+}
+
 func TestTimes(t *testing.T) {
 	const day, minute, second, exact = 24 * time.Hour, time.Minute, time.Second, time.Nanosecond
 	for _, c := range []struct {
@@ -86,7 +92,7 @@ func TestTimes(t *testing.T) {
 			require.Equal(t, c.length, v.End.Sub(v.Start), text)
 			require.Empty(t, v.Local, text)
 			first, _ := v.Span()
-			_, before, err := moment.ParseSpan("before:"+text, now)
+			_, before, err := parseSpan("before:"+text, now)
 			require.NoError(t, err)
 			require.Less(t, before, first, text)
 			require.WithinDuration(t, v.Start, before.Time(), 2*time.Microsecond, text)
@@ -125,7 +131,7 @@ func TestTIDs(t *testing.T) {
 			v, err := moment.Parse(text, now)
 			require.NoError(t, err)
 			require.Equal(t, tid, v.TID, text)
-			first, last, err := moment.ParseSpan("before:"+text, now)
+			first, last, err := parseSpan("before:"+text, now)
 			require.NoError(t, err)
 			require.Equal(t, []filestorage.TID{tid - 1, tid - 1}, []filestorage.TID{first, last}, text)
 		}
@@ -134,7 +140,7 @@ func TestTIDs(t *testing.T) {
 
 func TestBeforeATimeThatZODBHasRoundedUpIsBeforeItsTransaction(t *testing.T) {
 	tid := filestorage.TIDFromTime(time.Date(2026, 12, 25, 18, 31, 7, 123456700, time.UTC))
-	_, last, err := moment.ParseSpan("before:2026-12-25 18:31:07.123457", now)
+	_, last, err := parseSpan("before:2026-12-25 18:31:07.123457", now)
 	require.NoError(t, err)
 	require.Less(t, last, tid)
 }
@@ -150,7 +156,7 @@ func TestNamesAndTheNewestMoment(t *testing.T) {
 		v, err := moment.Parse(text, now)
 		require.NoError(t, err)
 		require.Equal(t, want, v)
-		_, _, err = moment.ParseSpan(text, now)
+		_, _, err = parseSpan(text, now)
 		require.ErrorContains(t, err, "only a tid or a time")
 	}
 }

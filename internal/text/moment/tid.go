@@ -29,7 +29,7 @@ var (
 func ParseTID(s string) (filestorage.TID, error) {
 	tid, err := parseTID(s)
 	if err != nil && !errors.Is(err, errNoForm) {
-		err = explain(s, err, false)
+		err = explain(s, err)
 	}
 	return tid, err
 }

@@ -6,13 +6,14 @@ import (
 	"slices"
 	"strings"
 	"time"
-	_ "time/tzdata" // a container or a rescue system may have no zone database
+
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/timezone"
 )
 
 var (
 	utcName    = pattern(`z|utc?|gmt`)
 	offsetText = pattern(`(etc/)?(?:utc?|gmt)?([+-])(?:(\d\d?)(?::(\d\d))?|(\d\d)(\d\d))`)
-	zoneName   = pattern(`[a-z][a-z0-9_+-]*(?:/[a-z0-9_+-]+){0,2}`)
 )
 
 // abbreviations has, for the names of standard and of summer time, the zones that people mean by them.
@@ -58,10 +59,7 @@ var synonyms = map[string]string{"MEZ": "CET", "MET": "CET", "MESZ": "CEST", "ME
 func (w written) inZone(zone string, now time.Time) (Value, error) {
 	switch m := offsetText(zone); {
 	case zone == "":
-		v, _ := w.in(time.UTC, now)
-		local, _ := w.in(now.Location(), now)
-		v[0].Local = slices.DeleteFunc(local, v[0].isSame)
-		return v[0], nil
+		return w.withoutZone(now)
 	case utcName(zone) != nil:
 		return only(w.in(time.UTC, now))
 	case m != nil:
@@ -69,8 +67,7 @@ func (w written) inZone(zone string, now time.Time) (Value, error) {
 	}
 	readings, why := w.in(now.Location(), now)
 	if !strings.EqualFold(zone, "local") {
-		// The host's own name for its time comes first: it is what status prints.
-		readings = slices.DeleteFunc(readings, func(v Value) bool { return why == skipped || !v.isCalled(zone) })
+		readings, why = w.inOwnZone(zone, now)
 	}
 	if len(readings) == 0 {
 		readings, why = w.inAbbreviation(strings.ToUpper(zone), now)
@@ -80,12 +77,52 @@ func (w written) inZone(zone string, now time.Time) (Value, error) {
 		v.Relative = true
 		return v, err
 	}
-	location, err := loadZone(zone)
-	if err != nil {
+	location, ok := timezone.Find(zone)
+	if !ok {
 		return Value{}, &mistake{fmt.Sprintf("%q is no time zone", zone),
 			"give the zone as UTC, as an offset such as +01:00, or by a name such as Europe/Berlin"}
 	}
 	return only(w.in(location, now))
+}
+
+// withoutZone returns the reading of w if no zone was written.
+func (w written) withoutZone(now time.Time) (Value, error) {
+	site, err := timezone.Site()
+	utc, _ := w.in(time.UTC, now)
+	switch {
+	case site == nil && err == nil:
+		local, _ := w.in(now.Location(), now)
+		utc[0].Local = slices.DeleteFunc(local, utc[0].isSame)
+		return utc[0], nil
+	case w.isStamp:
+		return utc[0], nil
+	case err != nil:
+		return Value{}, &mistake{"it has no zone, and that of the site is not known: " + fault.Line(err),
+			"correct that, or give the time with its zone, as in \"10:30 CET\""}
+	}
+
+	readings, why := w.in(site, now)
+	v, err := only(readings, strings.Replace(why, "that zone", site.String(), 1)+", at a change of daylight saving time")
+	v.Relative = true
+	return v, err
+}
+
+// inOwnZone returns the readings of w for a name that the host or the site has for its time. These come before other
+// zones with that name: status and the page print them.
+func (w written) inOwnZone(name string, now time.Time) (all []Value, why string) {
+	for _, zone := range []*time.Location{now.Location(), timezone.SiteOr(now.Location())} {
+		readings, reason := w.in(zone, now)
+		readings = slices.DeleteFunc(readings, func(v Value) bool {
+			return reason == skipped || !v.isCalled(name) || slices.ContainsFunc(all, v.isSame)
+		})
+		if len(all) == 0 {
+			why = reason
+		} else if len(readings) > 0 {
+			why = name + " is the name of several zones"
+		}
+		all = append(all, readings...)
+	}
+	return all, why
 }
 
 func only(readings []Value, why string) (Value, error) {
@@ -145,23 +182,6 @@ func (w written) inAbbreviation(name string, now time.Time) (all []Value, why st
 		}
 	}
 	return all, why
-}
-
-// loadZone accepts a name of the zone database, also in lower case.
-func loadZone(name string) (*time.Location, error) {
-	if zoneName(name) == nil {
-		return nil, errNoForm
-	}
-	if location, err := time.LoadLocation(name); err == nil {
-		return location, nil
-	}
-	title := []byte(strings.ToLower(name))
-	for i := range title {
-		if i == 0 || strings.IndexByte("/_-", title[i-1]) >= 0 {
-			title[i] = strings.ToUpper(string(title[i]))[0]
-		}
-	}
-	return time.LoadLocation(string(title))
 }
 
 // Why a time has two readings in one zone.

@@ -35,7 +35,7 @@ type dayTick struct {
 // ticks returns round times at about even distances.
 func (a axis) ticks(read Moment) []dayTick {
 	name := func(at float64, anchor string, t time.Time, step time.Duration) dayTick {
-		t = t.UTC()
+		t = t.In(zone())
 		d := dayTick{At: percent(at), Anchor: anchor, Time: t.Format("15:04"), Day: t.Format("2 Jan")}
 		switch {
 		case step < time.Minute:
@@ -48,9 +48,10 @@ func (a axis) ticks(read Moment) []dayTick {
 	ticks := []dayTick{name(0, "start", a.begin, time.Minute)}
 	for i, want := range []float64{0.14, 0.27, 0.385, 0.5, 0.615, 0.73, 0.86} {
 		exact := a.end.Add(-time.Duration(math.Expm1((1-want)*a.log(a.begin)) * float64(a.unit)))
+		east := time.Duration(Moment{Time: exact}.Offset()) * time.Second
 		for _, step := range []time.Duration{day, 6 * time.Hour, time.Hour, 30 * time.Minute, 10 * time.Minute,
 			5 * time.Minute, time.Minute, 10 * time.Second, time.Second} {
-			if t := exact.Round(step); math.Abs(a.at(t)-want) < 0.018 {
+			if t := exact.Add(east).Round(step).Add(-east); math.Abs(a.at(t)-want) < 0.018 {
 				d := name(a.at(t), "middle", t, step)
 				d.IsExtra = i%2 == 0
 				ticks = append(ticks, d)
@@ -60,7 +61,7 @@ func (a axis) ticks(read Moment) []dayTick {
 	}
 	end := name(1, "end", a.end, time.Minute)
 	if !read.IsOld() {
-		end.Time, end.Day = "now", "UTC"
+		end.Time, end.Day = "now", read.Text("MST")
 	}
 	return append(ticks, end)
 }

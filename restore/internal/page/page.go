@@ -33,7 +33,7 @@ var (
 
 // pageTemplate is parsed for the first page: most commands show none.
 var pageTemplate = sync.OnceValue(func() *template.Template {
-	t := template.Must(template.New("page").Funcs(template.FuncMap{"sign": sign}).Parse(pageHTML))
+	t := template.Must(template.New("page").Funcs(template.FuncMap{"sign": sign, "zone": zone}).Parse(pageHTML))
 	template.Must(t.New("search").Parse(searchHTML))
 	return t
 })

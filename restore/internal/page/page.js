@@ -43,7 +43,8 @@ let last = new Date(), timer, asked = 0;
 
 // expire shows that the page is out of date, also in its tab.
 function expire() {
-  lost.querySelector("time").textContent = last.toISOString().slice(0, 19).replace("T", " ") + " UTC";
+  const time = lost.querySelector("time"), shown = new Date(last.getTime() + 1000 * time.dataset.offset);
+  time.textContent = shown.toISOString().slice(0, 19).replace("T", " ") + " " + time.dataset.zone;
   lost.hidden = false;
   document.title = "Out of date - " + location.host;
   icon.href = lost.dataset.icon;

@@ -58,7 +58,7 @@ type link struct{ Text, URL string }
 
 // commitView is a transaction.
 type commitView struct {
-	UTC, Local             string // Local is "" on a host in UTC
+	When, Local            string // Local is "" on a host in the zone of the page
 	TID, User, Description string
 	Link                   string // to its row in a search
 	Note                   string
@@ -68,8 +68,8 @@ type commitView struct {
 type commandView struct{ Purpose, Line string }
 
 func commitOf(c Commit) commitView {
-	v := commitView{UTC: utc(c.Time), TID: c.TID.String(), User: line(c.User), Description: line(c.Description)}
-	if _, offset := c.Time.Local().Zone(); offset != 0 {
+	v := commitView{When: dated(c.Time), TID: c.TID.String(), User: line(c.User), Description: line(c.Description)}
+	if _, offset := c.Time.Local().Zone(); offset != (Moment{Time: c.Time}).Offset() {
 		v.Local = c.Time.Local().Format("15:04:05 MST")
 	}
 	return v
@@ -145,7 +145,7 @@ func (v *searchView) fail(err error) {
 }
 
 func (v *searchView) show(r search.Result) {
-	v.Begun = utc(r.Begun)
+	v.Begun = dated(r.Begun)
 	for _, row := range r.Rows {
 		v.Rows = append(v.Rows, rowOfSearch(row, r.Options))
 	}
@@ -195,11 +195,11 @@ func (v *searchView) showScope(r search.Result) {
 	case r.Last == 0:
 		v.Scope = "The repository has no transaction that can be read."
 	case from > newest:
-		v.Scope = fmt.Sprintf("The repository ends earlier, at %s UTC.", utc(r.Last.Time()))
+		v.Scope = fmt.Sprintf("The repository ends earlier, at %s.", dated(r.Last.Time()))
 	case from == 1:
-		v.Scope = fmt.Sprintf("Searched from %s UTC back to the beginning of the repository.", utc(newest.Time()))
+		v.Scope = fmt.Sprintf("Searched from %s back to the beginning of the repository.", dated(newest.Time()))
 	default:
-		v.Scope = fmt.Sprintf("Searched from %s back to %s UTC.", utc(newest.Time()), utc(ceil(from.Time())))
+		v.Scope = fmt.Sprintf("Searched from %s back to %s.", brief(newest.Time()), dated(ceil(from.Time())))
 	}
 	if r.Next != nil && hasSearched(r) {
 		v.Scope += " Older transactions are not searched yet."
@@ -211,7 +211,7 @@ func (v *searchView) showScope(r search.Result) {
 		v.Caveats = append(v.Caveats, "The newest transactions may be missing: "+line(r.Hidden.Error()))
 	}
 	for _, h := range r.Holes {
-		when := fmt.Sprintf("%s to %s UTC", utc(h.From.Time()), utc(h.To.Time()))
+		when := fmt.Sprintf("%s to %s", brief(h.From.Time()), dated(h.To.Time()))
 		switch {
 		case h.To == 0:
 			v.Caveats = append(v.Caveats, "Not searched, with the rest of its chain: "+line(h.Err.Error()))

@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
 )
@@ -28,7 +29,10 @@ func clip(s string) string {
 // line is clip for a text of several lines, which may have the URL of a request.
 func line(s string) string { return clip(plain.WithoutPassword(strings.Join(strings.Fields(s), " "))) }
 
-// Moment is a time that is shown at another one. The page has all times in UTC, as --at and its search read them.
+// zone returns the zone of all times on the page: the one in which --at and the search read a time without a zone.
+func zone() *time.Location { return timezone.SiteOr(time.UTC) }
+
+// Moment is a time that is shown at another one.
 type Moment struct {
 	time.Time
 	Now time.Time
@@ -39,7 +43,7 @@ func (m Moment) Exact() string { return fault.Time(m.Truncate(time.Second)) }
 
 // String returns as much of the time as is needed to understand it.
 func (m Moment) String() string {
-	t, now := m.UTC(), m.Now.UTC()
+	t, now := m.In(zone()), m.Now.In(zone())
 	switch {
 	case m.IsZero():
 		return "never"
@@ -53,17 +57,29 @@ func (m Moment) String() string {
 
 // Seconds returns the time with its seconds and its zone, and with its date unless that is today's.
 func (m Moment) Seconds() string {
-	if t := m.UTC(); t.Format(time.DateOnly) != m.Now.UTC().Format(time.DateOnly) {
-		return t.Format(time.DateTime + " MST")
+	if m.Text(time.DateOnly) != m.Now.In(zone()).Format(time.DateOnly) {
+		return dated(m.Time)
 	}
-	return m.UTC().Format(time.TimeOnly + " MST")
+	return m.Text(time.TimeOnly + " MST")
+}
+
+// Text returns the time in a layout.
+func (m Moment) Text(layout string) string { return m.In(zone()).Format(layout) }
+
+// Offset returns the seconds that the zone of the page is east of UTC.
+func (m Moment) Offset() int {
+	_, offset := m.In(zone()).Zone()
+	return offset
 }
 
 // IsOld reports whether what was read then must not pass for the present.
 func (m Moment) IsOld() bool { return m.Now.Sub(m.Time) > 3*pastPause }
 
-// utc returns a time as the timeline and the search show it, which --at and the form accept.
-func utc(t time.Time) string { return t.UTC().Format(time.DateTime) }
+// dated returns a time as the timeline and the search show it, which --at and the form accept.
+func dated(t time.Time) string { return t.In(zone()).Format(time.DateTime + " MST") }
+
+// brief is dated for a time beside the name of the zone. It omits UTC; any other zone may show a time twice.
+func brief(t time.Time) string { return strings.TrimSuffix(dated(t), " UTC") }
 
 // Ago returns how long ago it was, or how soon it will be.
 func (m Moment) Ago() string {

@@ -11,7 +11,7 @@ import (
 	"zodbrepl/internal/repo/catalog"
 )
 
-// timelineView is the picture of what can be recovered, in UTC.
+// timelineView is the picture of what can be recovered.
 type timelineView struct {
 	Text   string
 	Lanes  []lane    // of the events
@@ -92,7 +92,7 @@ func timelineOf(p Past, isMaster bool, read Moment) *timelineView {
 			if s.look != l {
 				continue
 			}
-			when, text := utc(s.from)+" to "+utc(s.to), l.Name
+			when, text := brief(s.from)+" to "+brief(s.to), l.Name
 			if s.last != 0 {
 				text += " up to --at " + s.last.String()
 			}
@@ -102,7 +102,7 @@ func timelineOf(p Past, isMaster bool, read Moment) *timelineView {
 				width = max(width, thinnest)
 			}
 			v.Bars, isDrawn = append(v.Bars, bar{l.Class, percent(min(x, 1-width)), percent(width),
-				when + " UTC: " + l.Name}), true
+				brief(s.from) + " to " + dated(s.to) + ": " + l.Name}), true
 		}
 		if isDrawn || l == lookStored || l == lookJournal || l == lookGap {
 			v.Legend = append(v.Legend, l)
@@ -168,7 +168,7 @@ func summaryOf(ranges []catalog.Range) string {
 	if first == 0 {
 		return "None is known to be recoverable"
 	}
-	text := fmt.Sprintf("%s to %s UTC", utc(first.Time()), utc(last.Time()))
+	text := fmt.Sprintf("%s to %s", brief(first.Time()), dated(last.Time()))
 	if gaps > 0 {
 		text += ", with " + fault.Count(gaps, "gap")
 	}
@@ -177,7 +177,7 @@ func summaryOf(ranges []catalog.Range) string {
 
 func eventsOf(r *recoveryPoints) (packs, promotions, names []event) {
 	for _, p := range r.packs {
-		packs = append(packs, event{at: p.Found, text: "full backup after a pack up to " + utc(p.To.Time())})
+		packs = append(packs, event{at: p.Found, text: "full backup after a pack up to " + brief(p.To.Time())})
 	}
 	for _, p := range r.promotions {
 		promotions = append(promotions, event{p.At, fmt.Sprint("epoch ", p.Epoch),
@@ -198,7 +198,7 @@ func (v *timelineView) addLane(class string, events []event, a axis) {
 	slices.SortStableFunc(events, func(a, b event) int { return b.at.Compare(a.at) })
 	var groups [][]event
 	for _, e := range events {
-		v.Lines = append(v.Lines, timeLine{Class: class, When: utc(e.at), Text: e.text, IsEvent: true, at: e.at})
+		v.Lines = append(v.Lines, timeLine{Class: class, When: brief(e.at), Text: e.text, IsEvent: true, at: e.at})
 		switch n := len(groups) - 1; {
 		case e.at.Before(a.begin.Add(-time.Second)):
 		case n >= 0 && a.at(groups[n][0].at)-a.at(e.at) < nearest:
@@ -213,7 +213,7 @@ func (v *timelineView) addLane(class string, events []event, a axis) {
 		if i+1 < len(groups) {
 			left = a.at(groups[i+1][0].at) + nearest/2
 		}
-		m := marker{X: percent(x), Title: utc(g[0].at) + " UTC: " + g[0].text, Label: g[0].label}
+		m := marker{X: percent(x), Title: dated(g[0].at) + ": " + g[0].text, Label: g[0].label}
 		if len(g) > 1 {
 			m.Title, m.Label = m.Title+fmt.Sprintf(", and %d more", len(g)-1), m.Label+fmt.Sprintf(" +%d", len(g)-1)
 		}

@@ -48,9 +48,11 @@ func (f Form) parse(now time.Time) (q query, err error) {
 		q.paths = append(q.paths, fold(unescaped))
 	}
 	if f.From != "" {
-		if q.from, _, err = moment.ParseSpan(f.From, now); err != nil {
+		from, err := moment.ParseStart(f.From, now)
+		if err != nil {
 			return q, &FieldError{"From", err}
 		}
+		q.from, _ = from.Span()
 	}
 	if f.To != "" {
 		to, err := moment.ParseEnd(f.To, q.from, now)

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/transport"
 )
 
@@ -175,6 +176,11 @@ func (c *Common) checkShared() error {
 	if c.Given["node-name"] {
 		if err := nodename.Check(c.NodeName); err != nil {
 			return fault.New(fault.Usage, "%s: --node-name", c.Command).Because(err)
+		}
+	}
+	if c.Given["time-zone"] {
+		if _, err := timezone.Load(c.TimeZone); err != nil {
+			return fault.New(fault.Usage, "%s: --time-zone", c.Command).Because(err)
 		}
 	}
 	if c.Given["parallel"] && c.parallel < 1 {

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore"
@@ -26,7 +27,8 @@ import (
 // AtFlag returns the option --at. withoutIt completes the sentence "Without it, ...".
 func AtFlag(p *string, withoutIt string) cli.Flag {
 	return TextFlag(p, "at", "", "the `MOMENT`: a tid; a time such as \"2024-03-01 10:30 CET\", \"yesterday 14:00\" "+
-		"or \"2 hours ago\", in UTC unless it has a zone; name:NAME; latest; or before:MOMENT. Without it, "+withoutIt)
+		"or \"2 hours ago\", in the site's time-zone (or UTC) unless it has a zone; name:NAME; latest; or "+
+		"before:MOMENT. Without it, "+withoutIt)
 }
 
 // MomentOf returns the moment of a tid or a time.
@@ -80,6 +82,10 @@ func ParseAt(ctx context.Context, at string, out *ui.Console) (v moment.Value, e
 		return askZone(ctx, at, v, &plain.Writer{W: withoutHead(out.Stdout)})
 	}
 	warnOfReadings(out.Logger(), "--at", v)
+	if zone := timezone.SiteOr(nil); zone != nil && v.Start.After(now) {
+		out.Logger().Warn("that time is still to come, so it selects the newest recovery point",
+			"reason", "--at means "+v.Reading(zone))
+	}
 	return v, nil
 }
 
@@ -140,9 +146,18 @@ func askZone(ctx context.Context, text string, utc moment.Value, w io.Writer) (m
 	}
 }
 
-// ParseBound parses the value of an option that takes a tid or a time, and has no repository. Unless from is 0, the
-// value ends a range that begins there.
-func ParseBound(option, text string, from filestorage.TID, now time.Time, log *slog.Logger) (moment.Value, error) {
+// ParseStart parses the value of an option that takes the tid or the time at which a period begins.
+func ParseStart(option, text string, now time.Time, log *slog.Logger) (moment.Value, error) {
+	v, err := moment.ParseStart(text, now)
+	if err == nil {
+		warnOfReadings(log, option, v)
+	}
+	return v, err
+}
+
+// ParseEnd parses the value of an option that takes the tid or the time at which a period ends. from is the beginning
+// of the period, or 0.
+func ParseEnd(option, text string, from filestorage.TID, now time.Time, log *slog.Logger) (moment.Value, error) {
 	v, err := moment.ParseEnd(text, from, now)
 	if err == nil {
 		warnOfReadings(log, option, v)

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
+	"zodbrepl/internal/sys/timezone"
 )
 
 // Request is a command line whose options are resolved.
@@ -45,6 +46,7 @@ func NewRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r
 	if err = cmp.Or(err, WorksOn(runtime.GOOS, r.Command, os.Geteuid())); err != nil {
 		return r, err
 	}
+	timezone.SetSite(v.options.Shared().siteZone)
 	if err := r.refuseMomentAsHook(); err != nil {
 		return r, err
 	}

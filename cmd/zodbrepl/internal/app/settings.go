@@ -226,16 +226,12 @@ func CheckValues(file config.File) error {
 				return Misplaced(file.Path, s, value, fault.New(fault.Usage, "a node has one name for all databases").
 					Remedy("move node-name to the top level of the file"))
 			}
-			if s.Name == "time-zone" && value.Own {
-				return Misplaced(file.Path, s, value, fault.New(fault.Usage, "a site has one zone for all databases").
-					Remedy("move time-zone to the top level of the file"))
-			}
 			if err := s.Validate(trials, value.Values); err != nil {
 				return Misplaced(file.Path, s, value, err)
 			}
 		}
 	}
-	return nil
+	return refuseZoneOfDatabase(file)
 }
 
 // Validate returns an error when a command would not accept the values for its option. All commands of a setting

@@ -32,7 +32,8 @@ import (
 // File is a configuration.
 type File struct {
 	Path     string
-	Storages []Storage // in their order in the file
+	Storages []Storage          // in their order in the file
+	Shared   map[string]Setting // the top level, as it is written; each of Storages has these too
 
 	noSettings string // how a message says that the file has none; "": it has some
 }
@@ -183,6 +184,7 @@ func (r reader) file(root *yaml.Node) (File, error) {
 	if !hasStorages && all["data"].Values != nil && (all["repository"].Values != nil || all["from"].Values != nil) {
 		file.Storages = []Storage{{Only, map[string]Setting{}}}
 	}
+	file.Shared = all
 	names := slices.Sorted(maps.Keys(all))
 	for _, s := range file.Storages {
 		for name, value := range s.Settings {
