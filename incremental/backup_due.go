@@ -70,8 +70,8 @@ const (
 	fullAgain = 12 * time.Hour
 )
 
-// localNow returns the time of the run in the zone of the site, or else in that of this host.
-func (r *run) localNow() time.Time { return r.now.In(timezone.SiteOr(time.Local)) }
+// atSite returns a time in the zone of the site, or else in that of this host.
+func atSite(t time.Time) time.Time { return t.In(timezone.SiteOr(time.Local)) }
 
 // weigh brings the weight of the newest chain in the hint up to date.
 func (r *run) weigh(ctx context.Context, last history.Record) error {
@@ -108,7 +108,7 @@ func (r *run) findDue(ctx context.Context, last history.Record) DueFull {
 	if chain.Due.IsZero() {
 		chain.Due = now
 	}
-	waits := !r.Policy.At.has(r.localNow()) && now.Sub(chain.Due).Abs() < fullWaits
+	waits := !r.Policy.At.has(atSite(r.now)) && now.Sub(chain.Due).Abs() < fullWaits
 	if waits || now.Sub(chain.Tried).Abs() < fullAgain {
 		return DueFull{}
 	}
@@ -124,10 +124,10 @@ func (r *run) dueReason(ctx context.Context, last history.Record) (string, error
 	if err == nil && last.Format == history.PatchFormat {
 		var full history.Record
 		if full, err = r.dir.History.Read(ctx, chain.Chain); err == nil && full.Data != nil && full.Data.Patch != nil {
-			return r.Policy.reasonOnPatch(*full.Data.Patch, chain.Bytes, chain.Deltas, r.localNow()), nil
+			return r.Policy.reasonOnPatch(*full.Data.Patch, chain.Bytes, chain.Deltas, atSite(r.now)), nil
 		}
 	}
-	return r.Policy.reason(chain, r.localNow()), err
+	return r.Policy.reason(chain, atSite(r.now)), err
 }
 
 // dueDepth leaves some packs until the limit, at which commits would have to wait for the whole file.

@@ -74,7 +74,7 @@ func (r *run) patchOn(base []repository.Increment, with codec.Codec) history.Pat
 
 // refuse reports whether the full backup must stand alone, and notes why.
 func (k *packing) refuse(p plan, base repository.Increment, d *history.Data) bool {
-	why, now := &k.record.Obstacle, k.localNow()
+	why, now := &k.record.Obstacle, atSite(k.now)
 	switch {
 	case !p.unasked:
 		*why = "it was asked for"

@@ -35,6 +35,9 @@ DIR has too little free space, nothing is recovered. Unless it runs at a
 terminal, it also leaves the reserve of a disk that has Data.fs or backups:
 min-free, and free space for the next full backup and for a pack.
 
+Without -r, a master drills its own repository, which is not encrypted. With
+--key FILE, it drills the target that this recovery.key opens, or fails.
+
 A reference to a missing object that the oldest backup has too is reported
 once, and then only counted. A new one fails every drill until it is
 repaired, or accepted with --accept-dangling.
@@ -47,7 +50,7 @@ Run it by cron, for instance once a week. It prints nothing on success. It
 first removes the files that a killed run has left in DIR.`,
 		Example:   "zodbrepl drill -r /var/backups/zodb --scratch /srv/scratch",
 		Codes:     []int{4, 5, 6, 75},
-		Usual:     "repository scratch python verbose storage",
+		Usual:     "repository key scratch python verbose storage",
 		Use:       site.Examines | site.Decrypts,
 		Is:        app.ForEach | app.Notifies | app.Pings | app.Vouches | app.ReadsOne,
 		Unchanged: "every backup is unchanged",
@@ -82,6 +85,9 @@ func (o *drillOptions) Flags() []cli.Flag {
 }
 
 func runDrill(ctx context.Context, o *drillOptions, out *ui.Console) error {
+	if err := o.chooseCopy(ctx, out); err != nil {
+		return err
+	}
 	place, err := o.Open(o.Repository, out.Logger())
 	if err != nil {
 		return err
@@ -113,7 +119,7 @@ func runDrill(ctx context.Context, o *drillOptions, out *ui.Console) error {
 	if !res.OK && res.Problem == "" {
 		return err // it proves nothing
 	}
-	return cmp.Or(err, out.Quietly(res, func(w io.Writer) { printDrill(w, res) }))
+	return cmp.Or(err, out.Quietly(res, func(w io.Writer) { printDrill(w, res, o.DB.Repository) }))
 }
 
 // reserve returns the bytes that a scheduled drill leaves free. One that a person runs at a terminal leaves none.
@@ -127,7 +133,7 @@ func (o *drillOptions) reserve(ctx context.Context, place backend.Source, out *u
 	return left.Total()
 }
 
-func printDrill(w io.Writer, d repository.Drill) {
+func printDrill(w io.Writer, d repository.Drill, read site.Address) {
 	for _, m := range d.Moments {
 		plain.Fprintf(w, "recovered transaction %s (%s) in %s: %s, %s, %s, %s (%s)\n", m.LastTID,
 			ui.TIDTimeText(m.LastTID), units.Seconds(m.Seconds), units.Bytes(m.Position),
@@ -147,6 +153,11 @@ func printDrill(w io.Writer, d repository.Drill) {
 		if m.Standbys > 0 {
 			plain.Fprintf(w, "  it has the transactions that %s applied\n", fault.Count(m.Standbys, "standby"))
 		}
+	}
+	if read.Key == "" {
+		plain.Fprintf(w, "read from %s, which is not encrypted\n", read.Name)
+	} else {
+		plain.Fprintf(w, "read from %s, decrypted with %s\n", read.Name, read.Key)
 	}
 	if d.OK {
 		fmt.Fprintln(w, "all good")

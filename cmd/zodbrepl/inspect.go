@@ -48,7 +48,7 @@ at damage; --tail lists the transactions after the damage.
 FILE is a Data.fs, or a file that rejoin has saved (DATA.FS.diverged-TID).
 Without FILE, it reads the Data.fs of the configured database (--storage).`,
 		Example: "zodbrepl inspect --tail -n 20 -f /srv/zeo/Data.fs\n" +
-			"zodbrepl inspect --from \"2024-03-01 10:00\" --to 11:00 --records \\\n   -f /srv/zeo/Data.fs\n" +
+			"zodbrepl inspect --from 2024-03-01T10:00 --to 11:00 --records \\\n   -f /srv/zeo/Data.fs\n" +
 			"zodbrepl inspect --tail --description /Plone/news -f /srv/zeo/Data.fs",
 		Codes:   []int{4},
 		Usual:   "tail count from to records",

@@ -69,7 +69,7 @@ them does not exist or cannot be read, recover fails, so no server starts
 empty. It also fails if DATA.FS is cut off within a backed-up transaction,
 or if its blob directory is lost.`,
 		Example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
-			"   --blobs /srv/zeo/blobs --at 2024-03-01-10-30",
+			"   --blobs /srv/zeo/blobs --at 2024-03-01T10:30",
 		Codes:     []int{3, 4, 5, 6, 75},
 		Usual:     "repository output at blobs",
 		Use:       site.Examines | site.Decrypts,

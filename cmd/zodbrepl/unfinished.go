@@ -172,6 +172,11 @@ func (o *verifyOptions) settleVerification(ctx context.Context, log *slog.Logger
 // hasBackups reports whether a place is known to be a repository, of zodbrepl or of repozo.
 func hasBackups(ctx context.Context, repo backend.Source) bool {
 	entries, _ := repo.List(ctx, "")
+	return hasStamp(entries)
+}
+
+// hasStamp reports whether a listing has a file of a backup.
+func hasStamp(entries []os.DirEntry) bool {
 	return slices.ContainsFunc(entries, func(e os.DirEntry) bool { return repository.StampOf(e.Name()) != "" })
 }
 

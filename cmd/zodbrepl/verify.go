@@ -141,6 +141,8 @@ func runVerify(ctx context.Context, o *verifyOptions, out *ui.Console) error {
 	err = cmp.Or(damage, err, whole.complete(ctx, own, &doc))
 	if err != nil {
 		doc.Places = o.damagedPlaces(ctx, source, own, out)
+	} else if err = o.checkSpareKey(ctx, out); err != nil {
+		doc.OK = false
 	}
 	switch isPrinted := doc.Repository != "" && (!onlyData || doc.Data != nil); {
 	case out.JSON && isPrinted:

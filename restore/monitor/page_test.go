@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -26,6 +27,7 @@ func TestForeignTextInThePageIsText(t *testing.T) {
 	v := monitor.Verdict{Level: monitor.Critical, Summary: evil, Findings: []monitor.Finding{
 		{Level: monitor.Critical, Text: evil, Next: evil}}}
 	s := monitor.Status{Data: evil, Role: evil, Lineage: evil, Copies: []monitor.Copy{{Where: evil, Problem: evil}}}
+	s.Drill = &repository.Drill{Repository: evil}
 	past := monitor.Past{Problem: evil, Recent: []monitor.Commit{{Time: now, User: evil, Description: evil}}}
 	site := monitor.Site{Storage: evil, Verdict: v, Status: &s, Past: &past}
 	b, err := monitor.Page(evil, monitor.Sites{Level: v.Level, Databases: []monitor.Site{site, site}}, now)
@@ -36,6 +38,15 @@ func TestForeignTextInThePageIsText(t *testing.T) {
 	require.NotContains(t, page, "<img")
 	require.NotRegexp(t, "[\u202e\x1b]", page)
 	require.Regexp(t, `script-src 'sha256-[^']+'$`, monitor.PagePolicy())
+}
+
+func TestThePageSaysWhichCopyTheDrillHasRead(t *testing.T) {
+	now := time.Now()
+	s := monitor.Status{Drill: &repository.Drill{Repository: "/mnt/vault", OK: true, Started: now,
+		Moments: make([]repository.DrilledMoment, 1)}}
+	b, err := monitor.Page("host", monitor.Sites{Databases: []monitor.Site{{Status: &s}}}, now)
+	require.NoError(t, err)
+	require.Contains(t, string(b), "of /mnt/vault, it took")
 }
 
 // A line break in a next step begins an alternative, and nothing else: each line is escaped and has its label.

@@ -92,7 +92,7 @@ var allowed = []struct{ from, to string }{
 	{"internal/testing/s3test", "internal/testing/testkit"},
 	// The model of the simulated site shares no code with the product.
 	{"internal/testing/sitetest", "internal/testing/s3test"},
-	{"internal/text/moment", "filestorage internal/fault"},
+	{"internal/text/moment", "filestorage internal/fault internal/sys/timezone"},
 	{"internal/zodb/revisions", "filestorage"},
 	{"internal/zodb/salvage", "filestorage internal/fault"},
 	{"internal/zodb/sweep", "filestorage internal/streams"},

@@ -1,5 +1,5 @@
-// Package timezone loads time zones by their IANA names, and finds the name of the zone of this host. The zone database
-// is embedded, so a name means the same in a container or on a rescue system that has none.
+// Package timezone knows the zone of the site and the name of the zone of this host, and loads zones by their IANA
+// names. The zone database is embedded, because a container or a rescue system may have none.
 package timezone
 
 import (

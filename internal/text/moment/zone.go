@@ -102,7 +102,8 @@ func (w written) withoutZone(now time.Time) (Value, error) {
 	}
 
 	readings, why := w.in(site, now)
-	v, err := only(readings, strings.Replace(why, "that zone", site.String(), 1)+", at a change of daylight saving time")
+	why = strings.Replace(why, "that zone", site.String(), 1) + ", at a change of daylight saving time"
+	v, err := only(readings, why)
 	v.Relative = true
 	return v, err
 }

@@ -112,6 +112,10 @@ func viewOf(d Database, now time.Time) siteView {
 	if d.IsSearchable {
 		v.Form = &formView{Storage: d.Storage}
 	}
+	v.Facts = slices.Clone(d.Facts)
+	for i, f := range d.Facts {
+		v.Facts[i].Detail = clip(f.Detail)
+	}
 	for _, note := range d.Notes {
 		v.Notes = append(v.Notes, clip(note))
 	}

@@ -27,8 +27,8 @@ import (
 // AtFlag returns the option --at. withoutIt completes the sentence "Without it, ...".
 func AtFlag(p *string, withoutIt string) cli.Flag {
 	return TextFlag(p, "at", "", "the `MOMENT`: a tid; a time such as \"2024-03-01 10:30 CET\", \"yesterday 14:00\" "+
-		"or \"2 hours ago\", in the site's time-zone (or UTC) unless it has a zone; name:NAME; latest; or "+
-		"before:MOMENT. Without it, "+withoutIt)
+		"or \"2 hours ago\", by default in time-zone or UTC; name:NAME; latest; or before:MOMENT. "+
+		"Without it, "+withoutIt)
 }
 
 // MomentOf returns the moment of a tid or a time.

@@ -2,12 +2,14 @@ package site
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"regexp"
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/config"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/text/textfile"
@@ -62,6 +64,28 @@ func (d Database) rekeyed(a Address) Address {
 	}
 	return a
 }
+
+// EncryptedTargets returns the targets to which a key of the command line applies, with that key.
+func (d Database) EncryptedTargets(ctx context.Context) (encrypted []Address) {
+	targets := d.Whole().Targets
+	if dir := backend.Dir(d.Repository.Local()); len(targets) == 0 && dir != "" {
+		targets = ShippedFrom(ctx, dir)
+	}
+	for _, a := range targets {
+		if a.Key != "" {
+			encrypted = append(encrypted, d.rekeyed(a))
+		}
+	}
+	return encrypted
+}
+
+// IsPlainBesideEncrypted reports whether the configuration has a key for another database, and none for this one.
+func (d Database) IsPlainBesideEncrypted() bool {
+	all, _ := d.all() // what cannot be read has no key
+	return !d.Configured.hasKey() && slices.ContainsFunc(all, Settings.hasKey)
+}
+
+func (s Settings) hasKey() bool { return IsKey(s.Key) || s.hasKeyInURL() }
 
 // AsConfigured undoes a recovery.key of the command line for a configured target of an encrypting site. That key is
 // then meant for reading, and the target is written as the backups write it.
@@ -184,7 +208,7 @@ func (d Database) shippedTo(target Address) (found Settings, err error) {
 	isRepository := func(a Address) bool { return isSameDirectory(a.Dir, d.Repository.Dir) }
 	for _, s := range all {
 		switch {
-		case !IsKey(s.Key) && !s.hasKeyInURL():
+		case !s.hasKey():
 		case s.names(target):
 			return s, nil
 		case IsSamePath(s.Data, d.Data) || slices.ContainsFunc(s.Addresses(), isRepository):
