@@ -36,7 +36,9 @@ type Bucket struct {
 	connecting sync.Mutex
 	client     *client // nil until the configuration is loaded
 	region     string  // as the store has reported it
+	keys       keySource
 	reached    atomic.Bool
+	accepted   atomic.Bool // the store has served a request
 
 	checking *semaphore.Weighted // held while the marker is read or written
 	failed   failedCheck         // guarded by checking

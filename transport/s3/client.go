@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -29,18 +30,26 @@ type client struct {
 	credentials aws.CredentialsProvider
 	region      string
 	guessed     bool // no region is configured
+
+	endpoint           string // "": AWS
+	ignoresEnvironment bool   // see keySource
 }
 
 // connect returns the client, and loads the configuration if there is none.
 func (b *Bucket) connect(ctx context.Context) (*client, error) {
 	b.connecting.Lock()
 	defer b.connecting.Unlock()
+	if b.keys.refresh(b.at) && b.client != nil {
+		b.client.transport.CloseIdleConnections()
+		b.client = nil
+	}
 	if b.client == nil {
 		c, err := b.load(ctx)
 		if err != nil {
 			// The cause is only text: a missing file of the configuration is no missing file of the repository.
 			return nil, fault.New(nil, "cannot load the AWS configuration for %s", b).Because(asText(err)).
-				Keeping(unchanged).Remedy("check the profile, ~/.aws/config and the AWS_* environment variables")
+				Keeping(unchanged).
+				Remedy("check the stored access key, the profile, ~/.aws/config and the AWS_* environment variables")
 		}
 		b.client = c
 	}
@@ -52,6 +61,7 @@ func (b *Bucket) forget(c *client, region string) {
 	b.connecting.Lock()
 	defer b.connecting.Unlock()
 	b.region = cmp.Or(region, b.region)
+	b.keys.read = time.Time{}
 	if b.client == c {
 		b.client = nil
 		c.transport.CloseIdleConnections()
@@ -59,12 +69,18 @@ func (b *Bucket) forget(c *client, region string) {
 }
 
 func (b *Bucket) load(ctx context.Context) (*client, error) {
-	options := []func(*config.LoadOptions) error{config.WithSharedConfigProfile(b.at.profile),
-		config.WithRegion(b.at.region), config.WithLogger(logging.Nop{})}
+	options, err := b.keys.loadOptions()
+	if err != nil {
+		return nil, err
+	}
+	options = append(options, config.WithSharedConfigProfile(b.at.profile), config.WithRegion(b.at.region),
+		config.WithLogger(logging.Nop{}))
 	cfg, err := config.LoadDefaultConfig(ctx, options...)
-	guessed := cfg.Region == ""
-	if err == nil && guessed { // the providers of roles need a region, too
-		options = append(options, config.WithRegion(cmp.Or(b.region, defaultRegion)))
+	region := cmp.Or(b.at.region, b.keys.choose(cfg.Region, b.keys.stored.Region))
+	guessed := region == ""
+	region = cmp.Or(region, b.region, defaultRegion)
+	if err == nil && region != cfg.Region { // the providers of roles need a region, too
+		options = append(options, config.WithRegion(region))
 		cfg, err = config.LoadDefaultConfig(ctx, options...)
 	}
 	if err != nil {
@@ -76,11 +92,13 @@ func (b *Bucket) load(ctx context.Context) (*client, error) {
 		base = awshttp.NewBuildableClient()
 	}
 	c := &client{transport: tuned(base.GetTransport()), credentials: cfg.Credentials, region: cfg.Region,
-		guessed: guessed}
+		guessed: guessed, ignoresEnvironment: b.keys.ignoresEnvironment()}
 	c.Client = s3.NewFromConfig(cfg, func(o *s3.Options) {
-		if endpoint := cmp.Or(b.at.endpoint, aws.ToString(o.BaseEndpoint)); endpoint != "" {
-			endpoint, err = parseEndpoint(strings.TrimSpace(endpoint))
-			o.BaseEndpoint, o.UsePathStyle = &endpoint, true
+		endpoint := cmp.Or(b.at.endpoint, b.keys.choose(aws.ToString(o.BaseEndpoint), b.keys.stored.Endpoint))
+		o.BaseEndpoint = nil
+		if endpoint != "" {
+			c.endpoint, err = parseEndpoint(strings.TrimSpace(endpoint))
+			o.BaseEndpoint, o.UsePathStyle = &c.endpoint, true
 		}
 		o.HTTPClient = wire{bucket: b, transport: c.transport}
 		o.APIOptions = append(o.APIOptions, withoutExtras)

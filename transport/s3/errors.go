@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/accesskey"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/text/plain"
 )
@@ -142,6 +143,10 @@ func (r *request) explain(f *failure) error {
 	switch {
 	case f.is(noCredentials):
 		e = fault.New(nil, "no credentials for %s", b).Remedy(giveCredentials)
+		if _, err := accesskey.Find(b.at.Name()); errors.Is(err, fs.ErrPermission) && b.at.profile == "" {
+			e = e.Remedy("to use a stored access key, run zodbrepl as root or as the database's user (%s)\n"+
+				"otherwise "+giveCredentials, err)
+		}
 	case f.is(badTLS):
 		e = fault.New(nil, "no secure connection to %s", b).
 			Remedy("for a private certificate authority, set AWS_CA_BUNDLE to its certificate\n" +

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/accesskey"
 )
 
 // URLOptions are the names that ParseURL takes from the query of a URL.
@@ -113,17 +114,7 @@ func parseEndpoint(value string) (string, error) {
 	if strings.Contains(value, "@") {
 		return "", credentialsIn("the endpoint")
 	}
-	if !strings.Contains(value, "://") {
-		value = "https://" + value
-	}
-	u, err := url.Parse(value)
-	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" ||
-		strings.ContainsAny(value, "?#") {
-		return "", errors.New("the endpoint must have the form https://host[:port] or http://host[:port]")
-	}
-	defaultPort := map[string]string{"http": ":80", "https": ":443"}[u.Scheme]
-	host := strings.TrimSuffix(strings.ToLower(u.Host), defaultPort)
-	return u.Scheme + "://" + host + strings.TrimRight(u.EscapedPath(), "/"), nil
+	return accesskey.ParseEndpoint(value)
 }
 
 func credentialsIn(what string) error {

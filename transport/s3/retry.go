@@ -53,7 +53,7 @@ func call[In, Out any](ctx context.Context, r *request,
 // cure. An error of the store or the connection is a *failure.
 func (r *request) once(ctx context.Context, send func(*client) error) error {
 	b := r.bucket
-	var renewed, moved, corrected bool
+	var renewed, moved, corrected, fellBack bool
 	for ctx.Err() == nil {
 		c, err := b.connect(ctx)
 		if err != nil {
@@ -66,6 +66,7 @@ func (r *request) once(ctx context.Context, send func(*client) error) error {
 		}
 		if err = send(c); err == nil {
 			b.reached.Store(true)
+			b.accepted.Store(true)
 			return nil
 		}
 		if local, ok := errors.AsType[*contentError](err); ok {
@@ -75,8 +76,14 @@ func (r *request) once(ctx context.Context, send func(*client) error) error {
 		if f.status != 0 {
 			b.reached.Store(true)
 		}
+		if f.is(noSuchKey) {
+			b.accepted.Store(true)
+		}
 		var tried *bool
 		switch {
+		case !fellBack && b.fallsBack(c, f, r.action):
+			b.forget(c, "")
+			tried = &fellBack
 		case f.region != "" && c.guessed:
 			b.forget(c, f.region)
 			tried = &moved

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/timezone"
+	"zodbrepl/internal/repo/accesskey"
 )
 
 // Request is a command line whose options are resolved.
@@ -57,6 +58,7 @@ func NewRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r
 		return r, err
 	}
 	if err == nil {
+		accesskey.Use(cmp.Or(v.options.Shared().ConfigPath, os.Getenv("ZODBREPL_CONFIG"), DefaultConfig))
 		err = resolved.nameNode()
 	}
 	return resolved, err
