@@ -14,6 +14,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/daemon"
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify/hook"
@@ -80,7 +81,9 @@ func (b *backup) runLive(ctx context.Context) error {
 			return err
 		}
 		defer place.Close()
-		o.Targets = append(o.Targets, live.Target{Place: place, Ship: b.liveShipments(where)})
+		ship, stop := b.recorder().keepLive(ctx, site.Parse(where), place, b.liveShipments(where), log)
+		defer stop()
+		o.Targets = append(o.Targets, live.Target{Place: place, Ship: ship})
 	}
 	stop, err := b.serveLive(ctx, observer, log)
 	if err != nil {

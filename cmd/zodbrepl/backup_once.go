@@ -119,6 +119,7 @@ func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult,
 		b.audit.Shipped(results, err)
 		return err
 	})
+	b.recorder().afterShipment(ctx, results)
 	if errors.Is(err, fault.Absent) || errors.Is(err, fault.Unreachable) || errors.Is(err, fault.Usage) {
 		err = fault.New(nil, "").Because(err).
 			Keeping("the backup is in %s; a later run ships it", b.base.Repository)

@@ -195,5 +195,6 @@ func (o observed) readStatus(ctx context.Context) (s monitor.Status, err error) 
 	for _, p := range status.Places {
 		s.Notes = append(s.Notes, versions.Notes(ctx, p.Source)...)
 	}
+	s.Notes = append(s.Notes, o.siteNotes(ctx, s, st)...)
 	return s, nil
 }

@@ -22,6 +22,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/damagereport"
+	"zodbrepl/internal/health/siterecord"
 	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/text/plain"
@@ -83,6 +84,7 @@ type pruneOptions struct {
 	targets                            []site.Address // of that command
 	policies                           auditor.Policy // of that command
 	dropNames                          []string
+	isOfTarget                         bool // it is the daily prune of a target; no flag sets it
 	brief                              bool // unless the result is shown, read no more than is needed; no flag sets it
 }
 
@@ -126,6 +128,11 @@ func runPrune(ctx context.Context, o *pruneOptions, out *ui.Console) error {
 	p, err := o.policy()
 	if err != nil {
 		return err
+	}
+	if o.isOfTarget && p.Keep != (retention.Keep{}) {
+		if p.Keep, err = siterecord.Extend(ctx, backend.Dir(o.origin.Local()), place, p.Keep); err != nil {
+			return app.Keeping(err, "nothing was removed")
+		}
 	}
 	if p.Local != "" && site.IsSamePath(string(p.Local), string(p.Origin)) && !o.ignoreDamage {
 		p.KnownDamage = o.askTargets(ctx)

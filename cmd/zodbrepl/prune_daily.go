@@ -98,6 +98,7 @@ func (d dailyPrune) prune(ctx context.Context, where site.Address, isTarget bool
 	o.targets = d.after.DB.Targets
 	o.policies = d.audit.Policy
 	o.brief = isTarget
+	o.isOfTarget = isTarget
 	o.origin = d.after.DB.Repository
 	out.Stdout = io.Discard
 	out.JSON = false

@@ -158,6 +158,7 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 		}
 		a.Shipped(results, err)
 	}
+	recorder{&o.Common, repo, o.pruneTargets, to}.afterShipment(ctx, results)
 	if o.all {
 		err = errors.Join(err, older.send(ctx, results))
 	}

@@ -50,10 +50,13 @@ var allowed = []struct{ from, to string }{
 		"internal/fault internal/repo/layers internal/sys/diskspace internal/sys/timeout internal/text/units"},
 	{"internal/health/retire", "internal/... incremental/backend incremental/finding incremental/hints " +
 		"incremental/history incremental/repository"},
+	{"internal/health/siterecord", "internal/... incremental/backend incremental/hints incremental/history " +
+		"incremental/repository incremental/retention"},
 	{"internal/health/triage", "internal/fault"},
 	{"internal/notify", "internal/fault internal/notify/hook internal/sys/clock internal/sys/nodename " +
 		"internal/text/plain"},
 	{"internal/notify/hook", "internal/fault internal/sys/clock internal/text/plain internal/text/strictjson"},
+	{"internal/repo/accesskey", "internal/fault internal/sys/durable internal/text/textfile"},
 	{"internal/repo/backfill", "internal/... incremental/backend incremental/blob incremental/hints " +
 		"incremental/history incremental/repository"},
 	{"internal/repo/catalog", "filestorage incremental/backend incremental/blob incremental/history " +
@@ -192,7 +195,7 @@ var allowed = []struct{ from, to string }{
 		"transport/encrypted transport/live"},
 	{"cmd/zodbrepl/internal/auditor", "internal/... cmd/zodbrepl/internal/app cmd/zodbrepl/internal/site " +
 		"incremental/backend incremental/hints incremental/history transport"},
-	{"cmd/zodbrepl/internal/config", "internal/fault internal/text/textfile"},
+	{"cmd/zodbrepl/internal/config", "internal/fault internal/sys/durable internal/text/textfile"},
 	{"cmd/zodbrepl/internal/copysearch", "internal/... cmd/zodbrepl/internal/app cmd/zodbrepl/internal/config " +
 		"cmd/zodbrepl/internal/site cmd/zodbrepl/internal/ui filestorage incremental/backend incremental/hints " +
 		"incremental/history incremental/repository restore"},

@@ -57,7 +57,7 @@ func isMetadata(name string) bool {
 	case ".dat", ".blobs", ".probe", ".meta":
 		return true
 	}
-	return name == "zodbrepl.earlier-blobs" || name == "zodbrepl.news"
+	return name == "zodbrepl.earlier-blobs" || name == "zodbrepl.news" || name == "zodbrepl.site"
 }
 
 // countsByName reports whether readers act on a name in a listing, without reading the file.

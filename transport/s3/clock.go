@@ -33,3 +33,12 @@ func (b *Bucket) now() (time.Time, error) {
 	}
 	return r.there.Add(time.Since(r.here)).Truncate(time.Second), nil
 }
+
+// ClockOffset returns how far the store's clock is ahead of this host's. It is 0 before the first answer.
+func (b *Bucket) ClockOffset() time.Duration {
+	r := b.clock.last.Load()
+	if r == nil {
+		return 0
+	}
+	return r.there.Sub(r.here)
+}

@@ -75,7 +75,7 @@ func (b *Bucket) LockLeft(ctx context.Context, name string) (time.Duration, erro
 // needsLock reports whether a recovery may need a file. An unknown name does.
 func needsLock(name string) bool {
 	switch top, _, _ := strings.Cut(name, "/"); top {
-	case "standby", "readers", "findings", "drills", "hints", "zodbrepl.news":
+	case "standby", "readers", "findings", "drills", "hints", "zodbrepl.news", "zodbrepl.site":
 		return false
 	}
 	return path.Ext(name) != ".probe"

@@ -13,8 +13,8 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
-	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/internal/repo/accesskey"
+	"zodbrepl/internal/sys/timezone"
 )
 
 // Request is a command line whose options are resolved.

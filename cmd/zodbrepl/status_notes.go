@@ -1,0 +1,44 @@
+package main
+
+import (
+	"context"
+	"strings"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/coverage"
+	"zodbrepl/internal/health/siterecord"
+	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
+)
+
+// siteNotes returns the notes about a master's settings. They need no request to a target.
+func (o observed) siteNotes(ctx context.Context, s monitor.Status, st node.State) (notes []coverage.Note) {
+	if st.Role == node.Standby || o.DB.Configured.Data == "" {
+		return nil
+	}
+	if path, target := o.DB.SpareRecoveryKey(); path != "" {
+		step := fault.Stepf("copy it to two places that survive the loss of this site, then: rm %s", fault.Quote(path))
+		notes = append(notes, coverage.Note{Kind: "recovery-key", Repository: target.Name, Step: step,
+			Remedy: step.String(), Message: "can be recovered only with " + path + ", which is still on this master"})
+	}
+
+	repo := backend.Dir(o.DB.Repository.Local())
+	if repo == "" || len(s.Copies) == 0 || s.Copies[0].Problem != "" { // the directory may be unresponsive
+		return notes
+	}
+	for _, target := range o.DB.Targets {
+		var settings []string
+		for _, rule := range siterecord.Rules(siterecord.Inherited(ctx, repo, target.Name)) {
+			settings = append(settings, rule.Name+": "+rule.Value)
+		}
+		if settings == nil {
+			continue
+		}
+		step := fault.Text("write that into this host's configuration; any other new value replaces it too")
+		notes = append(notes, coverage.Note{Kind: "inherited-retention", Repository: target.Name, Step: step,
+			Remedy:  step.String(),
+			Message: "is pruned by the longer retention of a former master: " + strings.Join(settings, ", ")})
+	}
+	return notes
+}
