@@ -10,6 +10,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/plain"
 )
 
 // hasSpareKey reports whether the command line has a key that the repository of the command does not need. People take
@@ -79,8 +80,9 @@ func (o *drillOptions) chooseCopy(ctx context.Context, out *ui.Console) error {
 	case isSealed:
 		return new(backend.SealedError).Of(target.Name)
 	case o.IsRepositoryTyped:
+		where := plain.WithoutPassword(target.WithoutKey().String())
 		out.Logger().Warn("the key opens a target, but the drill reads a repository that is not encrypted",
-			"repository", o.DB.Repository, "next", "to recover with the key, give -r "+fault.Quote(target.Name))
+			"repository", o.DB.Repository, "next", "to recover with the key, give -r "+fault.Quote(where))
 		return nil
 	}
 	o.DB.Repository, o.Repository, o.IsRepositoryTyped = target, target.String(), true
