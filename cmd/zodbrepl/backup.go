@@ -94,7 +94,7 @@ option asked for and no pack explains, it prints a warning on standard error.`,
 		},
 		ListedWith: "max-lag:live",
 		Options:    func() app.Options { return &backupOptions{} },
-		Run:        backupAll,
+		Run:        announced(backupAll),
 	}
 }
 

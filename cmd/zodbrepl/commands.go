@@ -12,6 +12,6 @@ func init() {
 		drillCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
 		retireCommand(), lsCommand(), showCommand(), dumpCommand(), duCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
-		setup.Command(), keygenCommand(), configCommand(), versionCommand(),
+		setup.Command(), keygenCommand(), configCommand(), versionCommand(), runCommand(),
 	)
 }

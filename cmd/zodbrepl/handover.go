@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
@@ -251,6 +252,17 @@ func (o *handoverOptions) print(w io.Writer, r handover.Result) {
 		fmt.Fprintln(w,
 			"the new master has taken over, but has not reported yet that it is ready: run zodbrepl status there")
 	}
+	if service.Runs(o.Data) {
+		fmt.Fprintln(w, "next: do not start ZEO here, and disable it; the service follows the new master")
+	} else {
+		o.printWatchStep(w)
+	}
+	fmt.Fprintln(w, "clients: point the ZEO clients at the new master, and restart them, also if the address stays "+
+		"the same")
+}
+
+// printWatchStep prints how a host without the service follows the new master.
+func (o *handoverOptions) printWatchStep(w io.Writer) {
 	// The state has the target of the offer, to which the new master need not ship.
 	a, watch := o.Advisor(), fault.Run("watch", "--data", "DATA.FS", "--from", "REPOSITORY")
 	k := a.Known()
@@ -260,6 +272,4 @@ func (o *handoverOptions) print(w io.Writer, r handover.Result) {
 	for _, line := range ui.NextLines(a.Complete(watch).Step().String()) {
 		fmt.Fprintln(w, " ", line)
 	}
-	fmt.Fprintln(w, "clients: point the ZEO clients at the new master, and restart them, also if the address stays "+
-		"the same")
 }

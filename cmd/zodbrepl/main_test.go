@@ -46,6 +46,8 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	program = reviewed
+	serviceTiming.Tick, serviceTiming.Confirm = 25*time.Millisecond, 100*time.Millisecond
+	serviceTiming.Check = 400 * time.Millisecond
 	programs := map[string]func(){"zodbrepl": main, "repozo": main, "zeo": zeoMain, "fakessh": fakeSSH,
 		"peak": peakMain, "cron": cronMain, "grow": func() { os.Exit(runGrow(os.Args, os.Stdout, os.Stderr)) }}
 	if programs[filepath.Base(os.Args[0])] == nil {

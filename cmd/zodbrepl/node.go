@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/render"
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
@@ -105,6 +106,11 @@ type observed struct {
 
 // read reads the status and judges it. The error is one of the options: a status that cannot be read is a result.
 func (o observed) read(ctx context.Context) (render.Checked, error) {
+	return o.readWith(ctx, o.runningRecord(ctx))
+}
+
+// readWith is read with the record of the process that looks after the node.
+func (o observed) readWith(ctx context.Context, running service.Record) (render.Checked, error) {
 	result := render.Checked{Storage: o.Storage, Label: o.Label()}
 	at, err := clock.Now()
 	if err != nil {
@@ -126,6 +132,7 @@ func (o observed) read(ctx context.Context) (render.Checked, error) {
 			s.KeepFindings(ctx, o.log, backend.Dir(dir))
 		}
 	}
+	o.assessRunning(&result.Verdict, running)
 	complete := o.Advisor().Complete
 	if result.MapCommands(complete); result.Status != nil {
 		result.Status.MapCommands(complete)

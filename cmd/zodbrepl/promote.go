@@ -157,7 +157,11 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 			return
 		}
 		printPromotion(w, res)
-		ui.PrintNext(w, "", startBackups(&o.Common))
+		if next := startBackups(&o.Common); next != "" {
+			ui.PrintNext(w, "", next)
+		} else {
+			fmt.Fprintln(w, "backups: the service of this host starts them")
+		}
 	}))
 }
 
@@ -191,13 +195,6 @@ func printPromotionPlan(w io.Writer, r standby.PromoteResult) {
 	if r.Undelivered != "" {
 		plain.Fprintf(w, "cannot determine whether transactions would be missing: %s\n", r.Undelivered)
 	}
-}
-
-// startBackups returns the next step on a node that has become the master.
-func startBackups(c *app.Common) string {
-	return "start the backups on this host (cron, zodbrepl-backup.timer or zodbrepl-live@" +
-		cmp.Or(c.Storage, "NAME") +
-		"); until they run, new commits have no copy"
 }
 
 func printPromotion(w io.Writer, r standby.PromoteResult) {

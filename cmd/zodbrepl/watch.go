@@ -78,7 +78,7 @@ the repository, of its status, and, for the watchdog, of its progress.`,
 				When: func(v *app.Values) bool { return !v.IsOn("accept-handover") }},
 		},
 		Options: func() app.Options { return &watchOptions{} },
-		Run:     app.EachWithResult(runWatch),
+		Run:     announced(app.EachWithResult(runWatch)),
 	}
 }
 
@@ -180,7 +180,9 @@ func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error
 	var result any
 	if res.TookOver {
 		result = res
-		log.Info("the new master needs backups", "data", w.Data, "next", startBackups(&o.Common))
+		if next := startBackups(&o.Common); next != "" {
+			log.Info("the new master needs backups", "data", w.Data, "next", next)
+		}
 		_ = hooks.Follow(ctx, hook.Spec{Name: "after-promote", Operation: "promote", Command: o.AfterPromote,
 			Result: res.State, Err: err})
 	}

@@ -128,11 +128,11 @@ keep:
 # before-ship: mountpoint -q /mnt/zodb
 # after-ship: logger -t zodbrepl shipped
 # before-promote: /usr/local/sbin/fence-the-old-master
-# after-promote: systemctl start zodbrepl-backup.timer
+# after-promote: logger -t zodbrepl promoted
 # before-handover: systemctl stop zeo
 # after-handover: logger -t zodbrepl handover
 # before-rejoin: systemctl stop zeo
-# after-rejoin: systemctl start zodbrepl-watch@main
+# after-rejoin: logger -t zodbrepl rejoined
 # before-recover: systemctl stop zeo
 # after-recover: logger -t zodbrepl recovered
 # Before and after a standby applies increments.
@@ -161,6 +161,8 @@ storages:
       # and so on it has its own retention policy; keep-last=-1 keeps everything.
       # - sftp://zodbship@bms2/increments?limit-rate=500K&patience=10m
     # Dead man's switches, such as the checks of healthchecks.io: they report that a command does not run any more.
+    # ping-run is that of the service, in either role; the databases of a host may share it.
+    # ping-run: https://hc-ping.com/11111111-2222-3333-4444-555555555557
     # ping-backup: https://hc-ping.com/11111111-2222-3333-4444-555555555551
     # ping-ship: https://hc-ping.com/11111111-2222-3333-4444-555555555552
     # ping-verify: https://hc-ping.com/11111111-2222-3333-4444-555555555553

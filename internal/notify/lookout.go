@@ -29,18 +29,21 @@ type Lookout struct {
 // Lookout returns a new Lookout.
 func (n *Notifier) Lookout() *Lookout { return &Lookout{n: n} }
 
-// Ping signals the state of the service to the dead man's switch, at most once in LookEvery. err is nil if it is well.
+// pingSlack keeps a caller that ticks once in LookEvery from being early by a moment, and so from skipping a ping.
+const pingSlack = 500 * time.Millisecond
+
+// Ping signals the state of the service to the dead man's switch, once in LookEvery. err is nil if it is well.
 func (l *Lookout) Ping(ctx context.Context, err error, state string) {
-	if !l.n.Enabled() || time.Since(l.pinged) < LookEvery {
+	if !l.n.Enabled() || time.Since(l.pinged) < LookEvery-pingSlack {
 		return
 	}
+	l.pinged = time.Now()
 	signal := signalSuccess
 	if finding := l.n.finding(ctx, err); finding != nil {
 		signal, state = signalFail, fault.Explain(finding)
 	} else if err != nil {
 		signal = signalFail
 	}
-	l.pinged = time.Now()
 	l.n.ping(ctx, signal, state)
 }
 

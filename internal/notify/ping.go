@@ -22,16 +22,16 @@ const (
 // ping notifies the dead man's switch, if there is one.
 func (n *Notifier) ping(ctx context.Context, signal, text string) {
 	if n.Ping != "" {
-		_ = n.sendPing(ctx, signal, text)
+		_ = n.sendPingTo(ctx, n.Ping, signal, text)
 	}
 }
 
-// sendPing follows the convention of healthchecks.io: a POST to URL/signal, or to the URL itself for success, with a
+// sendPingTo follows the convention of healthchecks.io: a POST to URL/signal, or to the URL itself for success, with a
 // text.
-func (n *Notifier) sendPing(ctx context.Context, signal, text string) error {
-	u, err := url.Parse(n.Ping)
+func (n *Notifier) sendPingTo(ctx context.Context, address, signal, text string) error {
+	u, err := url.Parse(address)
 	if err != nil {
-		return CheckURL(n.Ping) // without the secret
+		return CheckURL(address) // without the secret
 	}
 	if signal != signalSuccess {
 		u = u.JoinPath(signal)

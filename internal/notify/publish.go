@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -40,6 +41,10 @@ type news struct {
 	finding   error // see Config.Finding; nil if there is an err
 	warnings  []report
 	role      string // the new one as a sentence, "" if it is the same
+
+	// isComplete: these are all problems that last, so the end of the warnings is news too. err sums the errors up.
+	isComplete bool
+	errors     []report
 }
 
 // failure returns the error or the finding, nil if all is well.
@@ -48,8 +53,8 @@ func (w news) failure() error { return cmp.Or(w.err, w.finding) }
 // problems returns the warnings and the failure.
 func (w news) problems() []report {
 	err := w.failure()
-	if err == nil {
-		return w.warnings
+	if err == nil || w.isComplete {
+		return slices.Concat(w.warnings, w.errors)
 	}
 	return append(slices.Clip(w.warnings), report{anError, fault.IdentityOf(err), err.Error()})
 }
@@ -73,8 +78,43 @@ func (w news) event(way string, r record) (event string, warnings []string) {
 		event = "recovery"
 	case len(warnings) > 0:
 		event = "warning"
+	case w.isComplete && len(w.problems()) == 0 && r.has(prefix(way, w.operation, aWarning)):
+		event = "recovery"
 	}
 	return event, warnings
+}
+
+// verb returns the end of the summary of an event. warnings are the new ones.
+func (w news) verb(event string, warnings []string) string {
+	headline := func(text string) string {
+		first, _, _ := strings.Cut(text, "\n")
+		return fmt.Sprintf("reports %.200s", plain.Line(first))
+	}
+	switch {
+	case w.isComplete && event == "failure":
+		return headline(w.errors[0].text)
+	case w.isComplete && event == "warning":
+		return headline(warnings[0])
+	case w.isComplete && len(w.warnings) > 0:
+		return "reports only warnings now"
+	case w.isComplete:
+		return "is OK again"
+	case event == "failure" && w.err == nil:
+		return "works, but a finding is not cleared"
+	}
+	return map[string]string{"failure": "has failed", "role": w.role, "recovery": "works again", "warning": "warns",
+		"test": "sends this test"}[event]
+}
+
+// explanation returns the lines about the failure.
+func (w news) explanation() (lines []string) {
+	if !w.isComplete {
+		return []string{fault.Explain(w.failure())}
+	}
+	for _, e := range w.errors {
+		lines = append(lines, e.text)
+	}
+	return lines
 }
 
 // delivery is the outcome of publish for one way.
@@ -160,19 +200,14 @@ func (d *delivery) enter(r record, what news, now time.Time) {
 // send sends a notification, and logs the error that it returns.
 func (n *Notifier) send(ctx context.Context, way string, what news, event string, warnings []string) error {
 	host, _ := nodename.Get()
-	verb := map[string]string{"failure": "has failed", "role": what.role, "recovery": "works again",
-		"warning": "warns", "test": "sends this test"}[event]
-	if event == "failure" && what.err == nil {
-		verb = "works, but a finding is not cleared"
-	}
 	doc := Notification{Event: event, Operation: what.operation, Host: host, Storage: n.Hooks.Storage,
 		Data: n.Hooks.Data, Repository: plain.WithoutPassword(n.Hooks.Repository),
-		Summary:  n.subject(what.operation) + " on " + host + " " + verb,
+		Summary:  n.subject(what.operation) + " on " + host + " " + what.verb(event, warnings),
 		ExitCode: fault.ExitCode(what.err), Warnings: warnings, At: time.Now().UTC()}
 	lines := append([]string{doc.Summary}, warnings...)
 	if event == "failure" {
 		doc.Problem, doc.Next = what.failure().Error(), fault.Advice(what.failure()).String()
-		lines = slices.Insert(lines, 1, fault.Explain(what.failure()))
+		lines = slices.Insert(lines, 1, what.explanation()...)
 	}
 	doc.Text = strings.Join(lines, "\n")
 	if way == byCommand {

@@ -1,6 +1,5 @@
 #!/bin/sh
-# After an installation or an upgrade. Enables and starts nothing: a watch, a live backup or serve that runs continues
-# with the new program.
+# After an installation or an upgrade. Enables and starts nothing: a service that runs continues with the new program.
 
 # The first installation makes the user of the units, with a home for its SSH keys, the directory of its backups, and
 # the configuration, which no upgrade changes.
@@ -21,11 +20,11 @@ esac
 if [ -e /usr/local/bin/zodbrepl ] && [ "$(realpath /usr/local/bin/zodbrepl)" != "$(realpath /usr/bin/zodbrepl)" ]; then
 	echo "zodbrepl: /usr/local/bin/zodbrepl is used instead of the package's program; run:" \
 		"ln -sf /usr/bin/zodbrepl /usr/local/bin/zodbrepl &&" \
-		"systemctl try-restart 'zodbrepl-watch*' 'zodbrepl-live*' 'zodbrepl-serve*'" >&2
+		"systemctl try-restart 'zodbrepl@*' 'zodbrepl-watch*' 'zodbrepl-live*' 'zodbrepl-serve*'" >&2
 fi
 
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
-systemctl try-restart zodbrepl-serve.service 'zodbrepl-live*.service'
+systemctl try-restart zodbrepl-serve.service 'zodbrepl@*.service' 'zodbrepl-live*.service'
 systemctl try-restart 'zodbrepl-watch*.service' || echo "zodbrepl: a watch did not start again; see its status" >&2
 exit 0

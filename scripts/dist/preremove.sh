@@ -6,8 +6,8 @@ remove | 0) ;;
 *) exit 0 ;;
 esac
 [ -d /run/systemd/system ] || exit 0
-systemctl stop 'zodbrepl-*'
+systemctl stop 'zodbrepl@*' 'zodbrepl-*'
 # A template stands for the units of all databases.
 cd /usr/lib/systemd/system && systemctl disable zodbrepl-*.timer zodbrepl-watch@.service zodbrepl-live@.service \
-	zodbrepl-serve.service zodbrepl-watch.service
+	zodbrepl@.service zodbrepl-serve.service zodbrepl-watch.service
 exit 0

@@ -66,6 +66,7 @@ const (
 	Verifies                       // it records the damage that it finds by itself
 	SpansMoments                   // its --from and --to are moments
 	NeedsTarget                    // it has nothing to do without one
+	Aggregates                     // its processes for several databases may share a dead man's switch
 )
 
 func (t Trait) Has(traits Trait) bool { return t&traits != 0 }

@@ -104,7 +104,8 @@ func suspicious(file config.File) (warnings []Oddity) {
 		for _, command := range NamesWith(Pings) {
 			name := "ping-" + command
 			if url := First(s, name); url != "" {
-				if other := used[url]; other != "" {
+				isSharedByServices := FindCommand(command).Is.Has(Aggregates) && strings.HasPrefix(used[url], name+" ")
+				if other := used[url]; other != "" && !isSharedByServices {
 					warn(name, "%s has the same URL: the success of one hides the failure of the other", other)
 				}
 				used[url] = name + " of " + s.Name

@@ -8,7 +8,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/nodename"
@@ -203,8 +202,9 @@ func explained(f cli.Flag, err error) error {
 	return err
 }
 
-// logFlags are the flags of a command that logs.
-func logFlags(o *ui.OutputOptions) []cli.Flag {
+// LogFlags are the flags of a command that logs.
+func (c *Common) LogFlags() []cli.Flag {
+	o := &c.OutputOptions
 	return []cli.Flag{
 		ChoiceFlag(&o.LogFormat, "log-format", []string{"text", "json"},
 			"write the log, and the error of the command, as `FORMAT`: text (the default) or json"),

@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
@@ -82,6 +83,7 @@ func WithHooks(ctx context.Context, o Options, out *ui.Console, work func() (any
 			Err: err})
 	}
 	finish(err, newRole(result))
+	service.Send(service.Report{Role: newRole(result)})
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/notify/hook"
@@ -54,6 +55,9 @@ func Notifying(ctx context.Context, c ui.Console, o Options, byCron bool) *ui.Co
 		Service: m.Service, NoStart: s.Is.Has(Replays), Terminal: ui.IsTerminal(c.Stderr), Cron: byCron,
 		Stores: s.ReportedStores(), Shared: s.sharedPing}
 	config.Finding = unclearedFinding(o, func() *slog.Logger { return config.Hooks.Log })
+	if service.IsJob() { // the service speaks for it
+		config.Webhook, config.Ping, config.Command = "", "", ""
+	}
 	if c.LogFormat == "json" {
 		config.JSONLog = func(w io.Writer) slog.Handler { return ui.NewHandler(w, "json", slog.LevelWarn) }
 	}

@@ -34,7 +34,7 @@ func (c *Common) WithPlace(flags ...cli.Flag) []cli.Flag {
 		OptionalFlag(&c.LimitRate, "limit-rate",
 			"send or receive at most `RATE` bytes a second at each repository or target: 200000, 500K, 2M"),
 		c.KeyFlag(),
-	}, logFlags(&c.OutputOptions))
+	}, c.LogFlags())
 }
 
 // Connect returns the options for transport.

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/cmd/zodbrepl/internal/journald"
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
@@ -128,7 +129,9 @@ func (r *Request) Fail(ctx context.Context, err error) error {
 		return err
 	}
 	err = fault.Stopped(ctx, err)
-	r.Console().PrintError(explain(err, r.words[1], r.Options))
+	explained := explain(err, r.words[1], r.Options)
+	r.Console().PrintError(explained)
+	service.SendFailure(explained)
 	return err
 }
 
@@ -160,6 +163,7 @@ func (j Job) run(ctx context.Context, stdout, stderr io.Writer, do Action) error
 		return out.ErrorText(explain(err, o.Command, j.Options))
 	})
 	if err != nil {
+		service.SendFailure(explain(err, o.Command, j.Options))
 		return &shownError{err}
 	}
 	return nil

@@ -5,36 +5,20 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/coreos/go-systemd/v22/daemon"
-
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/monitor"
 )
 
-// LookOutLive notifies of the troubles of a live backup until end is called, and systemd of its state. The watchdog of
-// systemd is notified only when the backup has made progress since the last time.
+// LookOutLive notifies of the troubles of a live backup until end is called, and systemd of its state. A job of the
+// service reports to the service instead.
 func LookOutLive(ctx context.Context, n *notify.Notifier, l *monitor.Live, log *slog.Logger) (end func()) {
-	send := func(state string) {
-		if _, err := daemon.SdNotify(false, state); err != nil {
-			log.Warn("systemd cannot be notified", "err", err)
-		}
+	if service.IsJob() {
+		return reportToService(stateOfLive(l))
 	}
-	watchdog, err := daemon.SdWatchdogEnabled(false)
-	if err != nil {
-		log.Warn("systemd's watchdog cannot be notified", "err", err)
-	}
-	told, fed := "", time.Time{}
-	tell := func() {
-		if now := l.String(); now != told {
-			told = now
-			send("READY=1\nSTATUS=" + now)
-		}
-		if watchdog > 0 && time.Since(fed) > watchdog/4 && l.MovedAt().After(fed) {
-			fed = time.Now()
-			send("WATCHDOG=1")
-		}
-	}
+	systemd := NewBeacon(log)
+	tell := func() { systemd.Tell(l.String(), l.MovedAt()) }
 	tell()
 	out := n.Lookout()
 	return clock.Every(time.Second, func() {

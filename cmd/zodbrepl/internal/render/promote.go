@@ -42,7 +42,10 @@ func PrintUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, r
 	PrintBlobCheck(w, r)
 	steps := []string{"stop ZEO on " + old + ", if it still runs",
 		"stop the ZEO clients, and remove their caches (*.zec)",
-		"start ZEO here, unless --exec has done so, and then the clients", startBackups}
+		"start ZEO here, unless --exec has done so, and then the clients"}
+	if startBackups != "" {
+		steps = append(steps, startBackups)
+	}
 	if rescue != "" {
 		steps = append(steps, strings.Split("about the missing transactions: "+rescue, "\n")...)
 	} else {

@@ -2,6 +2,7 @@ package service
 
 import (
 	"encoding/json"
+	"errors"
 	"os"
 	"strconv"
 	"sync"
@@ -26,7 +27,8 @@ type Report struct {
 type Problem struct {
 	Text     string `json:"text"`
 	Next     string `json:"remedy,omitempty"`
-	Identity string `json:"identity"` // it stays the same while the figures in Text change
+	HasEnded bool   `json:"ended,omitempty"` // the job has exited with it
+	IsBusy   bool   `json:"busy,omitempty"`  // another run has a lock that the job needs
 }
 
 // ProblemOf returns the zero Problem for nil.
@@ -34,7 +36,7 @@ func ProblemOf(err error) Problem {
 	if err == nil {
 		return Problem{}
 	}
-	return Problem{Text: fault.Line(err), Next: fault.Next(err), Identity: fault.IdentityOf(err).String()}
+	return Problem{Text: fault.Line(err), Next: fault.Next(err), IsBusy: errors.Is(err, fault.Busy)}
 }
 
 var reports = sync.OnceValue(func() *os.File {
@@ -55,4 +57,11 @@ func Send(r Report) {
 	if IsJob() {
 		_ = json.NewEncoder(reports()).Encode(r)
 	}
+}
+
+// SendFailure sends the error with which a job is about to exit.
+func SendFailure(err error) {
+	problem := ProblemOf(err)
+	problem.HasEnded = true
+	Send(Report{Problem: problem})
 }

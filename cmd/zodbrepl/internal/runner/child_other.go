@@ -1,0 +1,9 @@
+//go:build !linux
+
+package runner
+
+import "syscall"
+
+func childAttributes() *syscall.SysProcAttr { return nil }
+
+func lowerThread() {}

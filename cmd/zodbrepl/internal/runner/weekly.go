@@ -1,0 +1,151 @@
+package runner
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"zodbrepl/cmd/zodbrepl/internal/service"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
+)
+
+const (
+	verify = "verify"
+	drill  = "drill"
+
+	// week is the age of a record at which its examination is due. The four hours let a weekly timer come first, which
+	// may be two hours late, and one more when the clocks change.
+	week = 7*24*time.Hour + 4*time.Hour
+	// fillPatience is how long a due examination waits for copies that are still being filled, or are down.
+	fillPatience = 24 * time.Hour
+)
+
+// weekly runs verify and drill, one at a time. Both record their result, and notify of it.
+type weekly struct {
+	program Program
+	log     *slog.Logger
+
+	child    *child // nil: none runs
+	name     string // of the child
+	attempts map[string]attempt
+	dueSince time.Time // zero: none is due
+}
+
+// attempt is the last run that this process has started. A run that finds damage leaves no record of a success.
+type attempt struct {
+	at    time.Time
+	pause time.Duration // until the next one
+}
+
+// next returns the attempt after one that has exited with a code. A run without a result is repeated after an hour,
+// and then ever more rarely, because each may download much.
+func (a attempt) next(code int, now time.Time) attempt {
+	switch {
+	case slices.Contains([]int{0, codeDamaged, codeDiverged, codeGap}, code):
+		return attempt{now, week}
+	case a.pause == 0 || a.pause == week:
+		return attempt{now, time.Hour}
+	}
+	return attempt{now, min(4*a.pause, week-time.Second)}
+}
+
+// reap takes the result of a child that has ended, and reports whether there was one.
+func (w *weekly) reap() bool {
+	if w.child == nil || !w.child.hasEnded() {
+		return false
+	}
+	w.note(w.child.exitCode())
+	w.child = nil
+	return true
+}
+
+func (w *weekly) note(code int) {
+	now, _ := clock.Now() // the command has failed without it
+	w.attempts[w.name] = w.attempts[w.name].next(code, now)
+	w.log.Info("a weekly examination has ended", "command", w.name, "exit_code", code)
+}
+
+// stop ends the child, whose examination stays due.
+func (w *weekly) stop() {
+	if w.child != nil {
+		w.child.stop(service.StopLimit)
+		w.child = nil
+	}
+}
+
+// due returns the examination that should run now, or "". A standby gets no drill, which would download every blob.
+func (w *weekly) due(ctx context.Context, p *Plan, st node.State) string {
+	now, err := clock.Now()
+	if err != nil || w.child != nil {
+		return ""
+	}
+
+	isRecent := func(at time.Time, limit time.Duration) bool {
+		return now.Sub(at) < limit && !repository.IsAhead(at, now)
+	}
+	for _, name := range []string{verify, drill} {
+		last := w.attempts[name]
+		if name == drill && st.Role == node.Standby || isRecent(last.at, last.pause) {
+			continue
+		}
+		if !isRecent(recorded(ctx, name, p, st), week) {
+			return name
+		}
+	}
+	w.dueSince = time.Time{}
+	return ""
+}
+
+// recorded returns when an examination last ran on this host, whoever started it. It is zero if that is not known.
+func recorded(ctx context.Context, name string, p *Plan, st node.State) time.Time {
+	if st.Role == node.Standby {
+		own := auditstate.OfStandby(p.Data).Read(ctx, auditstate.Intact)
+		followed := auditstate.OfFollowed(p.Data, st.Source).Read(ctx, auditstate.Intact)
+		return slices.MaxFunc([]time.Time{own.Tried, followed.Tried}, time.Time.Compare)
+	}
+	if name == verify {
+		last, _ := hints.Verifications.LastSuccess(p.Repository)
+		return last.Began
+	}
+	if last, _, _ := repository.ReadDrills(ctx, p.Repository); last != nil {
+		return last.Started
+	}
+	return time.Time{}
+}
+
+// start starts a due examination if the status shows something to examine.
+func (w *weekly) start(name string, p *Plan, s *monitor.Status) {
+	if w.dueSince.IsZero() {
+		w.dueSince = time.Now()
+	}
+	if s == nil || !isFilled(s) && time.Since(w.dueSince) < fillPatience {
+		return
+	}
+
+	w.name = name
+	w.log.Info("starting a weekly examination", "command", name, "data", p.Data)
+	c, err := w.program.start(slices.Concat([]string{name}, p.Selection), false)
+	if err != nil {
+		w.log.Error("cannot start a weekly examination", "command", name, "err", err, "next",
+			"check the memory of this host; the service tries again")
+		w.note(1)
+		return
+	}
+	w.child = c
+}
+
+// isFilled reports whether the node and each of its repositories and targets have received the database.
+func isFilled(s *monitor.Status) bool {
+	if s.Role == string(node.Standby) {
+		return s.LastTID != 0 && s.InOrder() && (s.Blobs == nil || s.Blobs.Whole)
+	}
+	return len(s.Copies) > 0 && !slices.ContainsFunc(s.Copies, func(c monitor.Copy) bool {
+		return !c.Standby && (c.LastTID == 0 || c.Unknown)
+	})
+}
