@@ -225,7 +225,7 @@ func TestAnArgumentInPlaceOfAnOptionIsExplained(t *testing.T) {
 // Where a command works on one Data.fs, the flag has the same name everywhere; recover writes one.
 func TestTheDataFsHasOneFlag(t *testing.T) {
 	without := map[string]bool{"ship": true, "recover": true, "drill": true, "list": true, "log": true,
-		"prune": true, "version": true, "config": true, "init": true, "keygen": true}
+		"prune": true, "version": true, "config": true, "init": true, "keygen": true, "run": true}
 	for _, c := range commands() {
 		names := [][]string{}
 		for _, f := range flagsOf(c) {
@@ -243,7 +243,7 @@ func TestTheDataFsHasOneFlag(t *testing.T) {
 
 func TestEveryResultCanBeJSON(t *testing.T) {
 	for _, c := range commands() {
-		if c.Name == "serve" { // it has none
+		if c.Name == "serve" || c.Name == "run" { // they have none
 			continue
 		}
 		names := []string{}

@@ -35,7 +35,7 @@ verify, and on a master drill. No timer and no cron line is needed.
 
 All paths and settings come from the configuration or the environment. When
 the file changes, run restarts its job; if the file is not valid, it goes on
-with the last valid one. recover --in-place and rejoin pause it by themselves.
+with the last valid one. No command needs run to be stopped.
 
 A job that fails is started again. After a refusal or a divergence, run stays
 up, and goes on when you have removed the cause.

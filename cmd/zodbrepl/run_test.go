@@ -136,8 +136,8 @@ func (h *servedHost) awaitLog(part string, n int) {
 const (
 	backupStarts = `"starting a job" command=backup`
 	watchStarts  = `"starting a job" command=watch`
-	verifyEnds   = `examination has ended" command=verify exit_code=0`
-	drillEnds    = `examination has ended" command=drill exit_code=0`
+	verifyEnds   = `examination has ended" command=verify reason="exit code 0"`
+	drillEnds    = `examination has ended" command=drill reason="exit code 0"`
 )
 
 // notified returns the notifications of the service so far.

@@ -19,7 +19,8 @@ func (n *Notifier) Try(ctx context.Context) (trials []Trial) {
 		trials = append(trials, Trial{way, n.send(ctx, way, news{operation: n.Operation}, "test", nil)})
 	}
 	if n.Ping != "" {
-		trials = append(trials, Trial{byPing, n.sendPingTo(ctx, n.Ping, signalLog, n.subject(n.Operation)+": a test\n")})
+		err := n.sendPingTo(ctx, n.Ping, signalLog, n.subject(n.Operation)+": a test\n")
+		trials = append(trials, Trial{byPing, err})
 	}
 	for i, t := range trials {
 		next := "check the URL, and the connection to its server"

@@ -39,7 +39,7 @@ services:
 
   backup:
     <<: *zodbrepl
-    command: [backup, --live]
+    command: [run]
     restart: unless-stopped
     stop_grace_period: 1m
     depends_on:
@@ -63,7 +63,7 @@ services:
 
 volumes:
   data:
-  # For the temporary copies of drill and export.
+  # For the temporary copies of the weekly drill, and of export.
   scratch:
   # External, so that "docker compose down --volumes" does not delete the backups.
   backup:

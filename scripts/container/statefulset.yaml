@@ -65,7 +65,7 @@ spec:
             - {name: data, mountPath: /data}
             - {name: backup, mountPath: /backup}
             - {name: tmp, mountPath: /tmp}
-            - {name: tmp, mountPath: /var/tmp}
+            - {name: scratch, mountPath: /var/tmp}
             - {name: ssh, mountPath: /home/zodbrepl/.ssh, readOnly: true}
           securityContext: &security
             readOnlyRootFilesystem: true
@@ -80,7 +80,7 @@ spec:
           restartPolicy: Always
           image: *image
           imagePullPolicy: IfNotPresent
-          args: [backup, --live]
+          args: [run]
           env: *env
           volumeMounts: *mounts
           securityContext: *security
@@ -132,3 +132,9 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 50Gi}
+    # For the weekly drill. In an emptyDir, its copy of the database could get the pod evicted.
+    - metadata: {name: scratch}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}

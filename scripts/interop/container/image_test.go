@@ -139,11 +139,12 @@ func refusesEmpty(t *testing.T, s *site) {
 	s.lose("data")
 	s.sidecar = s.start(s.ours, s.backup)
 	s.server = s.start(s.theirs, s.zeo)
-	require.Equal(t, 5, s.sidecar.wait())
+	await(t, "the refusal", func() bool { return strings.Contains(s.sidecar.output(), "backup has ended") })
+	require.Zero(t, s.sidecar.signal("TERM"))
 	other := *s
 	other.blobs = 0
 	other.commit()
-	s.once(5, s.backup.args...)
+	s.once(5, "backup")
 	s.server.signal("KILL")
 	s.lose("data")
 	s.up()

@@ -12,7 +12,7 @@ type group struct{ Title, Names string }
 
 // commandGroups are the commands by task.
 var commandGroups = []group{
-	{"Back up", "run backup ship prune retire"},
+	{"Back up", "backup run ship prune retire"},
 	{"Recover and verify", "recover export list log verify drill repair"},
 	{"Look inside", "ls show dump du"},
 	{"Standby and failover", "watch wait promote handover rejoin"},

@@ -27,7 +27,8 @@ type job struct {
 	hasServed bool // a watch has had its chance to start the ZEO server of the promoted node
 }
 
-// nameFor returns the command for a state. After a handover it is watch that starts the ZEO server, also after a crash.
+// nameFor returns the command for a state. After a handover it is watch that starts the ZEO server, also after a
+// crash.
 func (j *job) nameFor(st node.State) string {
 	if st.Role == node.Standby || st.Unserved && !j.hasServed {
 		return Watch
@@ -73,23 +74,21 @@ func (j *job) reap(p *Plan, st node.State) (role string) {
 
 func (j *job) fail(p *Plan, code int, problem service.Problem) {
 	j.failures++
-	pause := pauseAfter(code, j.failures)
-	j.retryAt = time.Now().Add(pause)
+	j.retryAt = time.Now().Add(pauseAfter(code, j.failures))
 	j.evidence = evidenceOf(p)
 
 	problem.Text = fmt.Sprintf("%s has ended: %s", j.name, problem.Text)
 	problem.HasEnded = true
 	j.failure = problem
-	j.log.Warn("a job has failed; the service starts it again when the cause is gone", "command", j.name,
-		"exit_code", code, "retry_within", pause)
+	j.log.Info("a job has failed; the service will start it again", "command", j.name, "reason", problem.Text)
 }
 
 func (j *job) forgetFailure() {
 	j.failure, j.failures, j.retryAt = service.Problem{}, 0, time.Time{}
 }
 
-// isOutdated reports whether the child no longer fits the role or the configuration. A watch is not stopped for a role:
-// it exits by itself after a promotion, and may be starting the ZEO server.
+// isOutdated reports whether the child no longer fits the role or the configuration. A watch is not stopped for a
+// role: it exits by itself after a promotion, and may be starting the ZEO server.
 func (j *job) isOutdated(p *Plan, st node.State) bool {
 	return j.child != nil && (j.settings != p.Settings[j.name] || j.name == Backup && st.Role == node.Standby)
 }

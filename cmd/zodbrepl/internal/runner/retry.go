@@ -17,8 +17,8 @@ const (
 )
 
 // pauseAfter returns how long a job waits after its nth failure in a row, from 1, unless its evidence changes. Time
-// rarely ends a refusal or a divergence, and each attempt runs the hook on-failure. That of a diverged standby may also
-// download a full backup.
+// rarely ends a refusal or a divergence, and each attempt runs the hook on-failure. That of a diverged standby may
+// also download a full backup.
 func pauseAfter(code, n int) time.Duration {
 	first, longest := time.Second, time.Minute
 	switch code {

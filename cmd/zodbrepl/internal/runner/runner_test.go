@@ -23,7 +23,8 @@ func TestALevelCountsOnceItHasLasted(t *testing.T) {
 	for name, checks := range map[string][]check{
 		"a healthy start":       {{0, nil, levels{}}},
 		"a job that restarts":   {{0, levels{critical}, nil}, {10, nil, nil}, {20, nil, levels{}}},
-		"a problem and its end": {{0, levels{critical}, nil}, {10, levels{critical}, levels{critical}}, {70, nil, nil}},
+		"a problem and its end": {{0, levels{critical}, nil}, {10, levels{critical}, levels{critical}},
+			{70, nil, nil}, {80, nil, levels{}}},
 		"a short outage":        {{0, levels{unknown}, nil}, {240, levels{unknown}, nil}, {300, nil, nil}},
 		"a long outage":         {{0, levels{unknown}, nil}, {300, levels{unknown}, levels{unknown}}},
 		"an outage ends no problem": {{0, levels{critical}, nil}, {10, levels{critical}, levels{critical}},
@@ -51,7 +52,9 @@ func TestALevelCountsOnceItHasLasted(t *testing.T) {
 }
 
 func TestAProblemStaysTheSameWhileItsFiguresChange(t *testing.T) {
-	id := func(text string) string { return problemOf(monitor.Finding{Level: monitor.Critical, Text: text}).ID.String() }
+	id := func(text string) string {
+		return problemOf(monitor.Finding{Level: monitor.Critical, Text: text}).ID.String()
+	}
 	require.Equal(t, id("/mnt/a has been missing 1 transaction for 59m 3s"),
 		id("/mnt/a has been missing 12 transactions for 2 days"))
 	require.Equal(t, id("/mnt/a: 1.2 GiB are free"), id("/mnt/a: 900 MiB are free"))

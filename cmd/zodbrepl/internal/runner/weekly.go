@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -68,7 +69,7 @@ func (w *weekly) reap() bool {
 func (w *weekly) note(code int) {
 	now, _ := clock.Now() // the command has failed without it
 	w.attempts[w.name] = w.attempts[w.name].next(code, now)
-	w.log.Info("a weekly examination has ended", "command", w.name, "exit_code", code)
+	w.log.Info("a weekly examination has ended", "command", w.name, "reason", fmt.Sprint("exit code ", code))
 }
 
 // stop ends the child, whose examination stays due.

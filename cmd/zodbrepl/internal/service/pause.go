@@ -21,9 +21,9 @@ const (
 // StopLimit is the time that a job of the service has to end: watch writes the index of Data.fs first.
 const StopLimit = 5 * time.Minute
 
-// Pause makes the service of a Data.fs end its jobs, and start none until resume is called or this process ends. A live
-// backup saves the last commits first, if it can. Without a service, Pause returns at once. The error is of the kind
-// Busy while another command has paused the service.
+// Pause makes the service of a Data.fs end its jobs, and start none until resume is called or this process ends. A
+// live backup saves the last commits first, if it can. Without a service, Pause returns at once. The error is of the
+// kind Busy while another command has paused the service.
 func Pause(ctx context.Context, data, command string) (resume func(), err error) {
 	var wish *backend.Lock
 	_ = clock.Poll(ctx, probeLimit, pausePoll, func() bool {

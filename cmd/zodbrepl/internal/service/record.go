@@ -163,7 +163,8 @@ func lock(f *os.File) error {
 	return ErrTaken
 }
 
-// HasNode reports whether a Data.fs, its lock or its state exists. Otherwise its directory may be an empty mount point.
+// HasNode reports whether a Data.fs, its lock or its state exists. Otherwise its directory may be an empty mount
+// point.
 func HasNode(data string) bool {
 	return slices.ContainsFunc([]string{data, data + ".lock", node.StatePath(data)}, func(file string) bool {
 		_, err := os.Lstat(file)
