@@ -21,12 +21,12 @@ func TestALevelCountsOnceItHasLasted(t *testing.T) {
 		found, reported levels // reported nil: nothing is reported, not even an end
 	}
 	for name, checks := range map[string][]check{
-		"a healthy start":       {{0, nil, levels{}}},
-		"a job that restarts":   {{0, levels{critical}, nil}, {10, nil, nil}, {20, nil, levels{}}},
+		"a healthy start":     {{0, nil, levels{}}},
+		"a job that restarts": {{0, levels{critical}, nil}, {10, nil, nil}, {20, nil, levels{}}},
 		"a problem and its end": {{0, levels{critical}, nil}, {10, levels{critical}, levels{critical}},
 			{70, nil, nil}, {80, nil, levels{}}},
-		"a short outage":        {{0, levels{unknown}, nil}, {240, levels{unknown}, nil}, {300, nil, nil}},
-		"a long outage":         {{0, levels{unknown}, nil}, {300, levels{unknown}, levels{unknown}}},
+		"a short outage": {{0, levels{unknown}, nil}, {240, levels{unknown}, nil}, {300, nil, nil}},
+		"a long outage":  {{0, levels{unknown}, nil}, {300, levels{unknown}, levels{unknown}}},
 		"an outage ends no problem": {{0, levels{critical}, nil}, {10, levels{critical}, levels{critical}},
 			{70, levels{unknown}, nil}, {130, levels{unknown}, nil}},
 		"an outage delays no critical problem": {{0, levels{critical, unknown, ok}, nil},
