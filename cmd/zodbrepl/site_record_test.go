@@ -40,7 +40,8 @@ func TestEveryKindOfTargetShowsThePolicyAndALiveBackupThatHasEnded(t *testing.T)
 		s.configure("targets: ['WRITE']\nkeep-monthly: 12\nprune-targets: true\ntime-zone: Europe/Berlin")
 		s.run(0, "backup")
 		r := s.ask()
-		require.Equal(t, []any{retention.Keep{Monthly: 12}, true, "Europe/Berlin"}, []any{r.Keep, r.Prunes, r.TimeZone})
+		require.Equal(t, []any{retention.Keep{Monthly: 12}, true, "Europe/Berlin"},
+			[]any{r.Keep, r.Prunes, r.TimeZone})
 
 		s.configure("targets: ['WRITE']\nkeep-monthly: 24")
 		live := s.start("backup --live")

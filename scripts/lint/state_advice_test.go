@@ -28,6 +28,7 @@ var removeOtherFiles = []string{
 	"filestorage/fsck.go", "filestorage/server_rescue.go", "internal/zodb/salvage/salvage.go", // beside Data.fs
 	"incremental/backend/lock.go",             // a lock
 	"incremental/repository/journals_left.go", // in a scratch copy
+	"cmd/zodbrepl/status_notes.go",            // recovery.key
 }
 
 func TestNobodyIsToldToRemoveARecordByHand(t *testing.T) {

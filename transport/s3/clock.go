@@ -24,21 +24,12 @@ func (c *storeClock) observe(answer *http.Response) {
 	}
 }
 
-// now returns the store's time, in whole seconds. It needs an earlier answer.
-func (b *Bucket) now() (time.Time, error) {
+// Now returns the store's time, in whole seconds. It needs an earlier answer.
+func (b *Bucket) Now() (time.Time, error) {
 	r := b.clock.last.Load()
 	if r == nil {
 		return time.Time{}, fault.New(nil, "the time of %s is not known: its answers have no Date header", b).
 			Keeping(unchanged).Remedy("check the endpoint; lock= and as-of= need that header")
 	}
 	return r.there.Add(time.Since(r.here)).Truncate(time.Second), nil
-}
-
-// ClockOffset returns how far the store's clock is ahead of this host's. It is 0 before the first answer.
-func (b *Bucket) ClockOffset() time.Duration {
-	r := b.clock.last.Load()
-	if r == nil {
-		return 0
-	}
-	return r.there.Sub(r.here)
 }

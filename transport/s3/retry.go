@@ -81,7 +81,7 @@ func (r *request) once(ctx context.Context, send func(*client) error) error {
 		}
 		var tried *bool
 		switch {
-		case !fellBack && b.fallsBack(c, f, r.action):
+		case !fellBack && r.fallsBack(c, f):
 			b.forget(c, "")
 			tried = &fellBack
 		case f.region != "" && c.guessed:

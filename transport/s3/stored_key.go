@@ -21,8 +21,8 @@ const (
 
 // keySource decides what a client takes from the key that is stored for the target, and what from the SDK's sources.
 //
-// The AWS_* variables come first. They hold for all buckets, however, and may be meant for another one. So if the store
-// rejects them, the stored key is used alone. Without an account in them, the stored key replaces ~/.aws and roles.
+// The AWS_* variables come first. They hold for all buckets, however, and may be meant for another one. So if the
+// store rejects them, the stored key is used alone. Without an account in them, it replaces ~/.aws and roles.
 type keySource struct {
 	stored  accesskey.Found
 	err     error // why the stored key cannot be read
@@ -94,9 +94,10 @@ func (s *keySource) choose(found, stored string) string {
 	return found
 }
 
-// fallsBack reports whether a failure shows that the AWS_* variables are wrong for this bucket, so that the next client
-// uses the stored key alone. A denial after a success is only a right that their account does not have.
-func (b *Bucket) fallsBack(c *client, f *failure, action string) bool {
+// fallsBack reports whether a failure shows that the AWS_* variables are wrong for this bucket, so that the next
+// client uses the stored key alone. A denial after a success is only a right that their account does not have.
+func (r *request) fallsBack(c *client, f *failure) bool {
+	b := r.bucket
 	b.connecting.Lock()
 	defer b.connecting.Unlock()
 	s := &b.keys
@@ -112,7 +113,7 @@ func (b *Bucket) fallsBack(c *client, f *failure, action string) bool {
 		isSameStore := b.at.endpoint != "" || c.endpoint == stored
 		isRejected = isRejected && isSameStore
 	} else {
-		isDenied := f.denied() && f.code != skewed && (action == mayGet || action == mayList)
+		isDenied := f.denied() && f.code != skewed && (r.action == mayGet || r.action == mayList)
 		isRejected = isRejected || isDenied || f.is("NoSuchBucket", badTLS) || f.wrongRegion() && !c.guessed
 	}
 	if isRejected && !s.isAlone {

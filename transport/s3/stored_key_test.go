@@ -85,14 +85,14 @@ func TestWhichKeyOpensATargetWithAStoredOne(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct{ query, id, endpoint, profile, want string }{
-		"the stored one, before the default profile": {want: "first-stored"},
-		"the profile in the URL":                     {query: "?profile=p", want: "second-p"},
-		"the profile in the environment":             {profile: "p", want: "second-p"},
-		"another account in the environment":         {id: "first-pruner", endpoint: first.endpoint, want: "first-pruner"},
-		"a mirror in the environment":                {id: "second-env", endpoint: second.endpoint, want: "second-env"},
-		"a revoked key in the environment":           {id: "revoked", endpoint: first.endpoint, want: "first-stored"},
-		"the endpoint of another bucket":             {endpoint: second.endpoint, want: "first-stored"},
-		"a target without a stored key":              {query: "?endpoint=" + second.endpoint, want: "second-default"},
+		"the stored one, not ~/.aws":       {want: "first-stored"},
+		"the profile in the URL":           {query: "?profile=p", want: "second-p"},
+		"the profile in the environment":   {profile: "p", want: "second-p"},
+		"another account":                  {id: "first-pruner", endpoint: first.endpoint, want: "first-pruner"},
+		"a mirror in the environment":      {id: "second-env", endpoint: second.endpoint, want: "second-env"},
+		"a revoked key in the environment": {id: "revoked", endpoint: first.endpoint, want: "first-stored"},
+		"the endpoint of another bucket":   {endpoint: second.endpoint, want: "first-stored"},
+		"a target without a stored key":    {query: "?endpoint=" + second.endpoint, want: "second-default"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("AWS_ACCESS_KEY_ID", c.id)

@@ -123,8 +123,10 @@ func (s signs) age(ctx context.Context, target backend.Source) (time.Duration, e
 		return 0, err
 	}
 
-	if store, ok := layers.Storage(place).(interface{ ClockOffset() time.Duration }); ok {
-		now = now.Add(store.ClockOffset())
+	if store, ok := layers.Storage(place).(interface{ Now() (time.Time, error) }); ok {
+		if there, err := store.Now(); err == nil { // its answers may have no date
+			now = now.Add(time.Until(there))
+		}
 	}
 	return min(now.Sub(s.last()), now.Sub(facts.Written)), nil
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"zodbrepl/internal/sys/kernel"
 )
 
@@ -76,3 +78,14 @@ func (o Owner) Environment() []string {
 
 // UIDOf returns the user id of the owner of a file.
 func UIDOf(fi fs.FileInfo) uint32 { return fi.Sys().(*syscall.Stat_t).Uid }
+
+// MayRead returns an error if root works for this account, and the account cannot open a file.
+func (o Owner) MayRead(path string) (err error) {
+	if o.IsImpersonated() {
+		_ = kernel.RunAs(o.Credential(), func() { err = unix.Access(path, unix.R_OK) }) // some containers forbid it
+	}
+	if err != nil {
+		return fmt.Errorf("the user %s cannot read %s: %w", o.Name, path, err)
+	}
+	return nil
+}

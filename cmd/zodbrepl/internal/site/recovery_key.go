@@ -81,3 +81,10 @@ func isFreeFor(path string, key *encrypted.Key, user uint32) bool {
 }
 
 func uidOf(fi fs.FileInfo) uint32 { return fi.Sys().(*syscall.Stat_t).Uid }
+
+// FollowsSealed reports whether the command follows the configured source, for which the configuration has only a
+// writer.key.
+func (d Database) FollowsSealed() bool {
+	s := d.Configured
+	return IsSamePath(s.Data, d.Data) && s.From.Is(d.From) && s.keyed(s.From, s.Key).IsSealed()
+}
