@@ -55,8 +55,8 @@ func TestATargetOnAnotherHostIsPrunedOnceADay(t *testing.T) {
 	quiet := ship()
 	require.Equal(t, quiet, ship("--prune-targets"), "it has run today")
 	day(1)
-	require.Equal(t, [2]int64{quiet[0] + 3, quiet[1]}, ship("--prune-targets"),
-		"the names show that nothing is old, and no hold or finding is recorded")
+	require.Equal(t, [2]int64{quiet[0] + 3, quiet[1] + 1}, ship("--prune-targets"),
+		"by the site's record and the names nothing is old, and no hold or finding is recorded")
 
 	p.grow()
 	p.run(0, "backup", "--full", "-f", "Data.fs", "-r", "repo")
