@@ -34,6 +34,8 @@ type nodeOptions struct {
 	offline                                        bool // only status has its flag
 	withReach                                      bool // see monitor.StatusOptions; no flag sets it
 	mayAskBuckets                                  bool // see coverage.Versions; no flag sets it
+
+	startedWith service.Record // the settings of serve, which reads them once
 }
 
 func (o *nodeOptions) nodeFlags() []cli.Flag {

@@ -26,11 +26,7 @@ func announced(run func(context.Context, *app.Request) error) func(context.Conte
 			return run(ctx, r)
 		}
 
-		digests, _ := c.Digests(r.Command) // the file was valid a moment ago
-		maps.DeleteFunc(digests, func(setting, _ string) bool { return r.Overrides(setting) })
-		record := service.Record{Command: c.Command, Config: site.Absolute(c.File.Path), Storage: c.Storage,
-			Settings: digests}
-
+		record := settingsRecord(r, c)
 		publishing, stop := context.WithCancel(ctx)
 		defer stop()
 		go func() { // nothing waits for it: the disk may be unresponsive
@@ -44,6 +40,14 @@ func announced(run func(context.Context, *app.Request) error) func(context.Conte
 	}
 }
 
+// settingsRecord returns the record of the settings that a request has taken from the file for a database.
+func settingsRecord(r *app.Request, c *app.Common) service.Record {
+	digests, _ := c.Digests(r.Command) // the file was valid a moment ago
+	maps.DeleteFunc(digests, func(setting, _ string) bool { return r.Overrides(setting) })
+	return service.Record{Command: c.Command, Config: site.Absolute(c.AnyFile().Path), Storage: c.Storage,
+		Settings: digests}
+}
+
 // runningRecord returns the record of the process that looks after the node. The status reports an unreadable disk.
 func (o observed) runningRecord(ctx context.Context) service.Record {
 	if o.Data == "" {
@@ -53,15 +57,25 @@ func (o observed) runningRecord(ctx context.Context) service.Record {
 	return r
 }
 
-// assessRunning adds the problems of the process that looks after the node to a verdict.
-func (o observed) assessRunning(v *monitor.Verdict, r service.Record) {
-	if r.Command == service.Command {
-		assessService(v, r)
-	} else if changed := o.changedSettings(r); changed != nil {
-		name := map[string]string{"watch": "watch", "backup": "the live backup"}[r.Command]
-		addFinding(v, monitor.Finding{Level: monitor.Warning,
-			Text: name + " still runs with the earlier value of " + strings.Join(changed, ", ") + " in " + r.Config,
-			Next: "restart it, or replace it by the service, which takes up changes: zodbrepl init --start"})
+// assessRunning adds the problems of the process that looks after the node to a verdict, and those of this one.
+func (o observed) assessRunning(v *monitor.Verdict, running service.Record) {
+	if running.Command == service.Command {
+		assessService(v, running)
+	}
+	for _, r := range []service.Record{running, o.startedWith} {
+		changed := o.changedSettings(r)
+		if changed == nil {
+			continue
+		}
+		name, next := r.Command, "restart it"
+		if r.Command == "backup" {
+			name = "the live backup"
+		}
+		if r.Command != "serve" {
+			next += ", or replace it by the service, which takes up changes: zodbrepl init --start"
+		}
+		addFinding(v, monitor.Finding{Level: monitor.Warning, Next: next,
+			Text: name + " still runs with the earlier value of " + strings.Join(changed, ", ") + " in " + r.Config})
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/monitor"
@@ -64,9 +65,6 @@ func (o *runOptions) Mode() app.Mode { return app.Mode{Service: true} }
 // serviceTiming has the intervals of the service. Tests shorten them.
 var serviceTiming = runner.DefaultTiming
 
-// inherited is the environment before a request has added the settings that hold for the whole process.
-var inherited = os.Environ()
-
 func runService(ctx context.Context, r *app.Request) error {
 	if err := r.Jobs[0].Invalid; err != nil {
 		return err
@@ -85,18 +83,22 @@ func runService(ctx context.Context, r *app.Request) error {
 	if o.File != nil { // a database that is added later is not this service's
 		p.selection = append(p.selection, "--storage", o.Storage)
 	}
+	if !r.Overrides("node-name") {
+		p.namedBy = o.File
+	}
 
 	systemd := daemon.NewBeacon(log)
 	err := runner.Run(ctx, runner.Options{Load: p.load, Timing: serviceTiming, Log: log,
-		Program: runner.Program{Path: "/proc/self/exe", Environment: inherited},
+		Program: runner.Program{Path: "/proc/self/exe", Environment: app.Inherited},
 		Alive:   func(status string) { systemd.Tell(plain.Line(status), time.Now()) }})
 	return asService(ctx, err)
 }
 
 // planLoader reads the configuration for the service.
 type planLoader struct {
-	selection []string // the options that each command gets
-	receivers []string // the options that only the service gets
+	selection []string        // the options that each command gets
+	receivers []string        // the options that only the service gets
+	namedBy   *app.ConfigFile // nil: the node has its name from the command line or the environment
 	console   *ui.Console
 	probes    *timeout.Probes
 }
@@ -115,7 +117,9 @@ func (p *planLoader) resolve(ctx context.Context, words ...string) (app.Options,
 }
 
 func (p *planLoader) load(ctx context.Context) (*runner.Plan, error) {
-	restoreEnvironment()
+	if err := p.followNodeName(); err != nil {
+		return nil, err
+	}
 	own, err := p.resolve(ctx, slices.Concat([]string{service.Command}, p.receivers)...)
 	if err != nil {
 		return nil, err
@@ -139,18 +143,17 @@ func (p *planLoader) load(ctx context.Context) (*runner.Plan, error) {
 	return plan, addConfiguration(plan, c)
 }
 
-// restoreEnvironment removes the settings that a request has made those of the process. They would hide the file's.
-func restoreEnvironment() {
-	for _, entry := range os.Environ() {
-		if name, _, _ := strings.Cut(entry, "="); !slices.Contains(inherited, entry) {
-			os.Unsetenv(name)
-		}
+// followNodeName gives the process the node name that the file has now. The first request has put the earlier one into
+// the environment, where it would hide the file's.
+func (p *planLoader) followNodeName() error {
+	if p.namedBy == nil {
+		return nil
 	}
-	for _, entry := range inherited {
-		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, app.VariablePrefix) {
-			os.Setenv(name, value)
-		}
+	file, err := p.namedBy.Read()
+	if err != nil || len(file.Storages) == 0 {
+		return err
 	}
+	return os.Setenv(nodename.Variable, app.First(file.Storages[0], "node-name"))
 }
 
 // checkOf returns the function with which the service checks a node.

@@ -82,7 +82,7 @@ func (h *servedHost) start(args ...string) *servedHost {
 	h.process = p
 	h.t.Cleanup(func() {
 		if h.t.Failed() {
-			h.t.Log(p.stderr.String())
+			h.t.Log(p.stderr.String(), h.notified())
 		}
 	})
 	return h
@@ -152,13 +152,13 @@ func (h *servedHost) notified() []notification {
 	return h.events
 }
 
-// awaitEvent waits for a notification, and returns it with all that came before it since the last call.
+// awaitEvent waits for a notification, with "" of any event. It returns that and the earlier ones since the last call.
 func (h *servedHost) awaitEvent(event, part string) []notification {
 	h.t.Helper()
 	i := -1
 	until(h.t, event+" "+part, func() bool {
 		i = slices.IndexFunc(h.notified(), func(n notification) bool {
-			return n.Event == event && strings.Contains(n.Text, part)
+			return (n.Event == event || event == "") && strings.Contains(n.Text, part)
 		})
 		return i >= 0
 	})
@@ -239,7 +239,7 @@ func TestTheServiceTakesUpAChangedConfiguration(t *testing.T) {
 
 	// Neither an invalid file nor a new receiver interrupts the backups.
 	master.configure(next, "codec: rar")
-	master.awaitEvent("warning", "goes on with its last valid configuration")
+	master.awaitEvent("", "goes on with its last valid configuration")
 	master.commit()
 	standby.awaitSameAs(master)
 	master.hook = newReceiver(t)
@@ -325,7 +325,7 @@ func TestAnIdleServiceListsNoBucket(t *testing.T) {
 
 // requireIdle counts the requests of the checks between some pings.
 func requireIdle(t *testing.T, h *servedHost, bucket *s3test.Server) {
-	const checks, readsOfACheck = 4, 8
+	const checks, readsOfACheck = 4, 3
 	h.awaitPings(3, "POST /")
 	bucket.Reset()
 	h.awaitPings(checks, "POST /")
@@ -334,8 +334,7 @@ func requireIdle(t *testing.T, h *servedHost, bucket *s3test.Server) {
 		require.False(t, r.IsListing(), "%s in %v", r, requests)
 	}
 	require.NotEmpty(t, requests, "a check reads the bucket")
-	require.LessOrEqual(t, len(requests), (checks+1)*readsOfACheck, "%v", requests)
-	t.Logf("%d requests in %d checks: %v", len(requests), checks, requests)
+	require.LessOrEqual(t, len(requests), (checks+2)*readsOfACheck, "%v", requests)
 }
 
 func TestTheServiceWaitsForACommandAndOutlivesItsJob(t *testing.T) {
@@ -409,6 +408,7 @@ func TestCheckWarnsOfARunningCommandWithOtherSettings(t *testing.T) {
 	t.Parallel()
 	target, other := t.TempDir(), t.TempDir()
 	master := newServedMaster(t, target).start("backup", "--live", "--storage", "main", "--level", "1")
+	live := master.process
 	standby := newServedStandby(t, target).start("watch")
 	standby.awaitSameAs(master)
 	for h, command := range map[*servedHost]string{master: "backup", standby: "watch"} {
@@ -422,9 +422,16 @@ func TestCheckWarnsOfARunningCommandWithOtherSettings(t *testing.T) {
 	standby.configure(target, "from: "+other)
 	standby.awaitCheck("ZODBREPL WARNING - watch still runs with the earlier value of from in ")
 
+	page := master.start("serve", "--http", ":0", "--refresh", "50ms").process
+	url := "http://" + addressOf(t, page) + "/status"
+	master.configure(target, "codec: none", "max-age: 1h")
+	until(t, "the warning of serve", func() bool {
+		_, body := httpGet(t, url)
+		return strings.Contains(body, "serve still runs with the earlier value of max-age in ")
+	})
+
 	// The service waits for the end of the other command.
-	live := master.process
-	master.serve().awaitEvent("warning", "zodbrepl backup is running for")
+	master.serve().awaitEvent("", "zodbrepl backup is running for")
 	require.Zero(t, master.logged(backupStarts))
 	require.Zero(t, live.stop(t, syscall.SIGTERM))
 	master.awaitLog(backupStarts, 1)
@@ -451,4 +458,19 @@ func TestOnePingSpeaksForAllDatabasesOfAHost(t *testing.T) {
 	first.end()
 	require.Contains(t, first.awaitPings(2, "POST /fail"), "first: its service is not running")
 	second.end()
+}
+
+func TestTheServiceTakesUpANewNodeName(t *testing.T) {
+	t.Parallel()
+	target := t.TempDir()
+	h := newServedMaster(t, target, "node-name: first")
+	h.env = slices.DeleteFunc(h.env, func(v string) bool { return strings.HasPrefix(v, "ZODBREPL_NODE_NAME=") })
+	h.serve().awaitCheck("ZODBREPL OK")
+
+	h.configure(target, "node-name: second")
+	events := h.awaitEvent("failure", "check of main on second ")
+	require.Contains(t, events[len(events)-1].Text, "--adopt")
+	h.must("backup", "--adopt")
+	h.awaitEvent("recovery", "check of main on second ")
+	h.end()
 }

@@ -114,6 +114,7 @@ type served struct {
 func serveAll(ctx context.Context, r *app.Request) error {
 	var databases []served
 	err := app.Collect(ctx, r, func(o *serveOptions, out *ui.Console) error {
+		o.startedWith = settingsRecord(r, &o.Common)
 		databases = append(databases, served{o, out})
 		return o.validate()
 	})

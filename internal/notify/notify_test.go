@@ -214,6 +214,35 @@ func TestADeadMansSwitchGetsTheStartAndTheExitCode(t *testing.T) {
 	require.Equal(t, []string{"/secret/start", "/secret", "/secret/start", "/secret/6", "/secret"}, paths)
 }
 
+func TestALookoutPingsAtATickThatIsAMomentEarly(t *testing.T) {
+	s := newSite(t)
+	s.config.Ping = s.url
+	out := s.notifier(io.Discard).Lookout()
+	for _, ago := range []time.Duration{LookEvery - time.Millisecond, LookEvery / 2} {
+		out.pinged = time.Now().Add(-ago)
+		out.Ping(t.Context(), nil, "ok")
+	}
+	paths, _ := s.take()
+	require.Len(t, paths, 1)
+}
+
+func TestAnnouncedProblemsAreReportedOnceAndSoIsTheirEnd(t *testing.T) {
+	s := newSite(t)
+	problem := func(text string, isWarning bool) Problem {
+		return Problem{ID: fault.IdentityOf(missing(text)), Text: text, Next: "mend " + text, IsWarning: isWarning}
+	}
+	full, lag, disk := problem("/full", false), problem("/lag", false), problem("/disk", true)
+	for i, step := range []struct {
+		problems []Problem
+		event    string
+	}{{nil, ""}, {[]Problem{disk}, "warning"}, {[]Problem{disk}, ""}, {[]Problem{full, disk}, "failure"},
+		{[]Problem{full, lag, disk}, "failure"}, {[]Problem{lag, disk}, ""}, {[]Problem{disk}, "recovery"},
+		{[]Problem{disk}, ""}, {nil, "recovery"}, {nil, ""}} {
+		s.notifier(io.Discard).Announce(t.Context(), "check", step.problems)
+		require.Equal(t, step.event, s.events(), i)
+	}
+}
+
 func TestALookoutReadsTheRecordOnlyAfterAChange(t *testing.T) {
 	s := newSite(t)
 	s.config.Ping = s.url

@@ -21,7 +21,7 @@ func LookOut(ctx context.Context, n *notify.Notifier, h *monitor.Health) (end fu
 		return func() {}
 	}
 	out, begun := n.Lookout(), time.Now()
-	return clock.Every(min(notify.LookEvery, max(h.MaxLag/2, time.Millisecond)), func() {
+	return clock.Every(lookInterval(h.MaxLag), func() {
 		r := h.Report()
 		if trouble, isKnown := troubleOf(r, h.MaxLag, begun); isKnown {
 			out.Ping(ctx, trouble, r.String())
@@ -39,4 +39,11 @@ func troubleOf(r monitor.Report, maxLag time.Duration, begun time.Time) (trouble
 		return nil, true
 	}
 	return fault.New(nil, "%s: %s", r.Reason, r.Message).About(r.Reason).Remedy("%s", fault.Text(r.Next)), true
+}
+
+// lookInterval returns a time of at most half the greatest lag that divides the time between two pings.
+func lookInterval(maxLag time.Duration) time.Duration {
+	longest := max(maxLag/2, time.Millisecond)
+	looks := (notify.LookEvery + longest - 1) / longest
+	return notify.LookEvery / looks
 }
