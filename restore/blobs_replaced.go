@@ -3,6 +3,7 @@ package restore
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"io"
 	"io/fs"
@@ -14,8 +15,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -132,8 +135,8 @@ func (r *recovery) moveTo(ctx context.Context, dir string) error {
 	}
 	defer from.Close()
 	obsolete := blob.Without(r.replaced(), r.named.All())
-	if r.removesBlobs {
-		if left, err := r.removePacked(ctx, from, obsolete); left == 0 || err != nil {
+	if r.removesBlobs || r.InPlace && !r.Discard {
+		if left, err := r.removeObsolete(ctx, from, obsolete); left == 0 || err != nil {
 			return err
 		}
 	}
@@ -147,8 +150,9 @@ func (r *recovery) moveTo(ctx context.Context, dir string) error {
 	return err
 }
 
-// removePacked removes obsolete blobs, and returns how many it has left because a kept Data.fs may refer to them.
-func (r *recovery) removePacked(ctx context.Context, tree *blob.Tree, obsolete iter.Seq2[blob.Blob, error]) (
+// removeObsolete removes the blobs that a pack has given up or that are backed up. It returns how many it has left,
+// also because a kept Data.fs may refer to them.
+func (r *recovery) removeObsolete(ctx context.Context, tree *blob.Tree, obsolete iter.Seq2[blob.Blob, error]) (
 	left int, _ error,
 ) {
 	kept := lastKept(r.Output)
@@ -156,13 +160,34 @@ func (r *recovery) removePacked(ctx context.Context, tree *blob.Tree, obsolete i
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return left, err
 		}
-		if b.TID <= kept {
+		if b.TID <= kept || !r.removesBlobs && !isBackedUp(ctx, r.Source, tree, b.ID) {
 			left++
 		} else if err := tree.Remove(b.ID); err != nil {
 			return left, err
 		}
 	}
 	return left, nil
+}
+
+// isBackedUp reports whether a source has the bytes of a blob, or an interrupted run has removed that blob.
+func isBackedUp(ctx context.Context, src backend.Source, tree *blob.Tree, id blob.ID) bool {
+	own, err := hashOfBlob(ctx, tree, id)
+	if err != nil {
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	stored, err := hashOfBlob(ctx, blob.In(src), id)
+	return err == nil && stored == own
+}
+
+func hashOfBlob(ctx context.Context, from blob.Source, id blob.ID) (sum [sha256.Size]byte, err error) {
+	in, err := from.OpenBlob(ctx, id)
+	if err != nil {
+		return sum, err
+	}
+	defer in.Close()
+	hash := sha256.New()
+	_, err = io.Copy(hash, &streams.Meter{Ctx: ctx, R: in})
+	return [sha256.Size]byte(hash.Sum(nil)), err
 }
 
 // lastKept returns the last transaction of the files <output>[.<n>].replaced: 0 if there is no such file, and the

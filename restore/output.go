@@ -217,17 +217,13 @@ func (r *recovery) file(ctx context.Context) (err error) {
 		return err
 	}
 	r.hadLockFile = !isAbsent(r.Output + ".lock")
-	release, err := filestorage.HoldLock(r.Output)
-	if locked, ok := errors.AsType[*filestorage.LockedError](err); ok {
-		return fault.New(fault.Busy, "a server is running on %s", r.Output).Because(locked).
-			Keeping("the output is unchanged").
-			Remedy("to keep this Data.fs, recover to another path\nto replace it, stop that server first")
+	if !r.InPlace {
+		var release func() error
+		if release, err = lockOutput(r.Output); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, release()) }()
 	}
-	if err != nil {
-		return fault.New(nil, "output %s", r.Output).Because(err).Keeping("nothing was written").
-			Remedy("give the path of a Data.fs in a directory that exists and that this user may write to")
-	}
-	defer func() { err = errors.Join(err, release()) }()
 	if r.IfMissing { // a server or another recovery may have had the lock meanwhile
 		if vacant, err := isVacant(r.Output); !vacant {
 			r.res = RecoverResult{Output: r.Output, Skipped: SkippedExists}
@@ -241,6 +237,21 @@ func (r *recovery) file(ctx context.Context) (err error) {
 		return err
 	}
 	return r.moveReplaced(ctx)
+}
+
+// lockOutput keeps servers from an output until release is called.
+func lockOutput(output string) (release func() error, err error) {
+	release, err = filestorage.HoldLock(output)
+	if locked, ok := errors.AsType[*filestorage.LockedError](err); ok {
+		return nil, fault.New(fault.Busy, "a server is running on %s", output).Because(locked).
+			Keeping("the output is unchanged").
+			Remedy("to keep this Data.fs, recover to another path\nto replace it, stop that server first")
+	}
+	if err != nil {
+		return nil, fault.New(nil, "output %s", output).Because(err).Keeping("nothing was written").
+			Remedy("give the path of a Data.fs in a directory that exists and that this user may write to")
+	}
+	return release, nil
 }
 
 func (r *recovery) refuseOutput() error {

@@ -35,9 +35,12 @@ type RecoverOptions struct {
 	// Unverified writes a new Output even if its chain fails verification, from whole files as repozo does. The error
 	// is Corrupt then, too.
 	Unverified bool
-	Blobs      BlobOptions
-	DryRun     bool
-	Jobs       int // at most this many pieces are decoded at once; 0: one per core
+	// InPlace is for the Data.fs whose backups Source has. The caller holds ZODB's lock on Output. An obsolete blob is
+	// removed instead of moved if Source has the same bytes.
+	InPlace bool
+	Blobs   BlobOptions
+	DryRun  bool
+	Jobs    int // at most this many pieces are decoded at once; 0: one per core
 
 	Log      *slog.Logger
 	Progress backend.Progress

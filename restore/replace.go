@@ -144,7 +144,7 @@ func (r *recovery) refuseSurplus(ctx context.Context, old *filestorage.File, s s
 			fault.Quote(r.Output), fault.Quote(unusedName(r.Output)),
 			r.again(ctx, "--discard"), fault.Run("backup", "--replaced"))
 	}
-	return e.Remedy("to keep these transactions, back them up first (a live backup does so when you stop it): %s\n"+
+	return e.Remedy("to keep these transactions, back them up first (--in-place does so): %s\n"+
 		"to lose these transactions: %s", fault.Run("backup"), r.again(ctx, "--discard"))
 }
 

@@ -72,6 +72,10 @@ while a live backup runs. recover --at name:NAME finds that recovery point,
 in the repository and on the targets, and prune keeps it until you run
 prune --drop-name NAME. If another run holds a lock, this one waits for it.
 
+--full, --deep and --replaced also work while a live backup runs, which
+keeps copying the commits. Without them or --name, backup then exits with
+code 75.
+
 Once a day, in turns, it also audits the repository and the targets, and
 puts back the files that one of them has lost.
 
@@ -138,7 +142,8 @@ func (o *backupOptions) Flags() []cli.Flag {
 			"policy comes from the configuration or the environment"),
 		pruneTargetsFlag(&o.pruneTargets),
 		app.IntFlag(&o.waitFor, "wait-for", 0, "then wait until `N` standbys have everything, as zodbrepl wait does"),
-		app.TimeFlag(&o.timeout, "timeout", time.Minute, "with --wait-for or --name: stop waiting after `TIME`"),
+		app.TimeFlag(&o.timeout, "timeout", time.Minute,
+			"with --wait-for or --name, or beside a live backup: stop waiting after `TIME`"),
 		o.JSONFlag(), o.VerboseFlag(),
 	})
 	return slices.Concat(o.WithPlace(own...), o.BlobFlags(&o.Blobs), o.liveFlags())
@@ -192,6 +197,8 @@ type backup struct {
 	site transport.ContinueOptions // of each increment
 
 	isStandby    bool
+	isPatient    bool // it waits for locks, since no later run of cron makes up for it
+	isBesideLive bool
 	audit        *auditor.Runner
 	housekeeping *housekeeping // unless the backup is live
 }
@@ -225,6 +232,7 @@ func newBackup(ctx context.Context, o *backupOptions, out *ui.Console) (*backup,
 		return nil, err
 	}
 	b.base.Blobs.Deep = o.deep
+	b.isPatient = o.name.Given
 	if b.to, err = o.Connect(log); err != nil {
 		return nil, err
 	}

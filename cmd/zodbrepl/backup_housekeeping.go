@@ -112,7 +112,10 @@ func (h *housekeeping) backUp(ctx context.Context, b *backup) {
 func (b *backup) again(ctx context.Context) error {
 	o, next := *b.backupOptions, *b
 	o.name.Given = false
+	o.full, o.deep, o.replaced = false, false, false
 	next.backupOptions = &o
+	next.isPatient = false
+	next.isBesideLive = false
 	next.base.Full = false
 	next.base.Deep = false
 	next.base.Blobs.Deep = false

@@ -9,7 +9,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
@@ -84,10 +83,9 @@ func (b *backup) giveName(ctx context.Context, r incremental.BackupResult) error
 	return nil
 }
 
-// patiently calls do. With --name it calls it again while another run holds a lock, until --timeout has passed: a name
-// is given once, and no later run of cron makes up for this one.
+// patiently calls do. With isPatient it calls it again while another run holds a lock, until --timeout has passed.
 func (b *backup) patiently(ctx context.Context, do func() error) (err error) {
-	if !b.name.Given {
+	if !b.isPatient {
 		return do()
 	}
 	stopped := clock.Poll(ctx, b.timeout, namePause, func() bool {
@@ -99,25 +97,6 @@ func (b *backup) patiently(ctx context.Context, do func() error) (err error) {
 			Remedy("run this command again when that run has finished, or give a longer --timeout")
 	}
 	return cmp.Or(stopped, err)
-}
-
-// lockOrLive keeps a live backup from beginning. It returns no lock and no error if one runs, and the work of this
-// command is only to name a moment.
-func (b *backup) lockOrLive(ctx context.Context) (lock *backend.Lock, err error) {
-	repo, busy := b.base.Repository, error(nil)
-	err = b.patiently(ctx, func() error {
-		if lock, err = live.Lock(repo); !errors.Is(err, fault.Busy) {
-			return err
-		}
-		if isLive, _ := repository.IsLive(repo); !isLive && b.name.Given {
-			return err
-		}
-		if !b.name.Given || b.full || b.deep || b.adopt || b.replaced {
-			busy = b.liveIsRunning(err)
-		}
-		return nil
-	})
-	return lock, cmp.Or(err, busy)
 }
 
 // nameBesideLive names a moment that the running live backup has copied, with every commit made so far. The name makes

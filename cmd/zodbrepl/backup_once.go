@@ -6,16 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sys/lockfile"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/transport"
@@ -52,33 +50,36 @@ func (b *backup) pruneAfter(ctx context.Context, doc backupDocument, err error) 
 
 // runLocked does the part of a run that excludes other backups.
 func (b *backup) runLocked(ctx context.Context, turn *fullTurn) (backupDocument, error) {
-	lock, err := b.lockOrLive(ctx)
-	if err != nil {
-		return backupDocument{}, err
+	backUp := func() (backupDocument, error) {
+		return turn.withDueFull(b.Storage, func(due incremental.DueFull) (backupDocument, error) {
+			return b.backUpAndShip(ctx, due)
+		})
 	}
-	if lock == nil {
+	if b.replaced && !b.isStandby && b.isRolledBack(ctx) {
+		return b.recordRollback(ctx, backUp)
+	}
+
+	if (b.replaced || b.adopt || b.takeOver) && b.isServiceWithoutBackup() {
+		resume, err := service.Pause(ctx, b.Data, "backup") // so the service starts its job again afterwards
+		if err != nil {
+			return backupDocument{}, err
+		}
+		defer resume()
+	}
+
+	lock, err := b.lockOrLive(ctx)
+	switch {
+	case err != nil:
+		return backupDocument{}, err
+	case lock != nil:
+		defer lock.Close()
+	case b.isBeyondLive():
+		b.isBesideLive = true
+		b.isPatient = true
+	default:
 		return b.nameBesideLive(ctx)
 	}
-	defer lock.Close()
-	return turn.withDueFull(b.Storage, func(due incremental.DueFull) (backupDocument, error) {
-		return b.backUpAndShip(ctx, due)
-	})
-}
-
-// liveIsRunning adds the next steps to the refusal of the lock for live backups.
-func (b *backup) liveIsRunning(busy error) error {
-	if errors.Is(busy, lockfile.ErrElsewhere) {
-		return fault.New(nil, "").Because(busy).
-			Remedy("if that host is the master, stop the backups on this one\n%s", fault.NextStep(busy))
-	}
-	if isLive, err := repository.IsLive(b.base.Repository); !isLive && err == nil {
-		return fault.New(nil, "another backup is running").Because(busy).Remedy("wait until it has finished")
-	}
-	from := slices.Concat(b.targets, []string{b.base.Repository.String()})[0]
-	return fault.New(nil, "a live backup is running").Because(busy).
-		Remedy("it copies every commit by itself; to wait until a standby has them: %s\n"+
-			"to back up by hand, stop it first: systemctl stop zodbrepl-live@%s",
-			fault.Run("wait", "--from", from, "-f", b.Data), cmp.Or(b.Storage, "NAME"))
+	return backUp()
 }
 
 func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (doc backupDocument, err error) {
@@ -112,13 +113,21 @@ func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (do
 }
 
 func (b *backup) shipAll(ctx context.Context) (results []transport.TargetResult, err error) {
-	err = b.patiently(ctx, func() (err error) {
-		results, err = ship(ctx, b.out, transport.ShipOptions{Repository: b.base.Repository, Targets: b.targets,
+	once := func() ([]transport.TargetResult, error) {
+		results, err := ship(ctx, b.out, transport.ShipOptions{Repository: b.base.Repository, Targets: b.targets,
 			Connect: b.to, Replaced: b.base.Replaced, Blobs: b.base.Blobs.Directory, AfterBackup: true,
 			IsRepeated: isStartedByTimer(), Patches: b.patches, BeforePlain: b.WarnOfPlainText(b.DB.Targets...)})
 		b.audit.Shipped(results, err)
-		return err
-	})
+		return results, err
+	}
+	if b.isBesideLive {
+		results, err = b.inTurnWithLive(ctx, once)
+	} else {
+		err = b.patiently(ctx, func() (err error) {
+			results, err = once()
+			return err
+		})
+	}
 	b.recorder().afterShipment(ctx, results)
 	if errors.Is(err, fault.Absent) || errors.Is(err, fault.Unreachable) || errors.Is(err, fault.Usage) {
 		err = fault.New(nil, "").Because(err).

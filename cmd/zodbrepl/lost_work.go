@@ -11,28 +11,31 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
-	"zodbrepl/restore/rejoin"
 )
 
-// namingLimit is how long the search for the changed items may delay a rejoin. Tests change it.
+// namingLimit is how long the search for the changed items may delay a command. Tests change it.
 var namingLimit = 15 * time.Second
 
-// shownItems is how many items rejoin prints. Its listing and its JSON have all.
+// shownItems is how many items a command prints. Its JSON has all, and so has the listing of rejoin.
 const shownItems = 20
 
-// lostWork is the report of the items that only a former master has. The zero value prints nothing.
+// lostWork is the report of the items that only a former master has, or that a recovery undoes.
+// The zero value prints nothing.
 type lostWork struct {
 	*browse.Work
 	// source are the options with which a command reads the saved file; nil: it is not saved yet.
-	source []any
+	source   []any
+	isUndone bool
 }
 
-// findLostWork reads a Data.fs before rejoin changes it. No content of the database makes it fail.
-func findLostWork(ctx context.Context, p *ui.StepProgress, res rejoin.Result) (work *browse.Work) {
+// findLostWork reads the work after a transaction in a Data.fs that is about to lose it. No content of the database
+// makes it fail.
+func findLostWork(ctx context.Context, p *ui.StepProgress, data string, since filestorage.TID) (work *browse.Work) {
 	ctx, cancel := context.WithTimeoutCause(ctx, namingLimit, fmt.Errorf("the search was ended after %s", namingLimit))
 	defer cancel()
 	defer p.End()
@@ -43,7 +46,7 @@ func findLostWork(ctx context.Context, p *ui.StepProgress, res rejoin.Result) (w
 	}()
 
 	r := p.Request()
-	r.Data, r.Since = res.Data, res.Common.LastTID
+	r.Data, r.Since = data, since
 	return new(browse.WorkSince(ctx, r))
 }
 
@@ -101,7 +104,7 @@ func (l lostWork) print(w io.Writer, limit int) {
 		return
 	}
 	if l.Items != nil || !l.IsPartial {
-		printChangedItems(w, l.Items, limit)
+		l.printItems(w, limit)
 	}
 	render.NewUsers(l.Logins, false).PrintNotes(w)
 	if l.IsPartial {
@@ -112,8 +115,12 @@ func (l lostWork) print(w io.Writer, limit int) {
 	}
 }
 
-func printChangedItems(w io.Writer, items []browse.ChangedItem, limit int) {
-	plain.Fprintf(w, "the lost transactions changed %s (not counting comments, portlets and most settings)\n",
+func (l lostWork) printItems(w io.Writer, limit int) {
+	items, which := l.Items, "the lost"
+	if l.isUndone {
+		which = "these"
+	}
+	plain.Fprintf(w, "%s transactions changed %s (not counting comments, portlets and most settings)\n", which,
 		fault.Count(len(items), "item"))
 	for _, it := range items[:min(len(items), limit)] {
 		plain.Fprintf(w, "%s (%s)\n  %s\n", graph.Typable(it.Path), typeAndTitle(it.Item), itemChangeText(it))

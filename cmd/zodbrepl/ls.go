@@ -73,7 +73,7 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 		return err
 	case !o.deleted:
 		if l.Lost != nil {
-			lostWork{l.Lost, o.fileOptions(l.Data)}.addCommands()
+			lostWork{Work: l.Lost, source: o.fileOptions(l.Data)}.addCommands()
 		}
 		return cmp.Or(items.end(l), l.Err())
 	}

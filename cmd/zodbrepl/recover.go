@@ -20,6 +20,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/restore"
@@ -40,7 +41,14 @@ existing file is unchanged. If that file has committed transactions that are
 in no verified backup, recover refuses and exits with code 5. If damage
 leaves that open, the file is kept as DATA.FS.replaced. The unchanged result
 of an earlier recovery gives up the transactions and blobs that a pack has
-removed since. Repositories of repozo can be recovered too.
+removed since, and is extended if it is the beginning of the result.
+Repositories of repozo can be recovered too.
+
+--in-place takes the site back, or restores a lost Data.fs. Stop ZEO first;
+the service may keep running. It backs up the last commits, lists the items
+that it undoes, replaces the configured Data.fs and its blobs, and records
+and ships the rollback. Then each standby needs rejoin. If it is interrupted,
+the same command finishes the work. With --dry-run, ZEO may be running.
 
 At a terminal, without --at, recover shows the last transactions and asks for
 the recovery point. It never asks that with --json, --dry-run or --stdout.
@@ -50,18 +58,19 @@ With --blobs, the blobs are in DIR before DATA.FS refers to them. Blobs that
 DIR already has with the right size are not copied, and only --deep reads
 them. If a blob is missing from the repository, nothing is replaced (exit
 code 4). Blobs that only the replaced DATA.FS referred to are moved to
-DIR.replaced. Without --output, recover only restores the blobs that are
-missing from DIR; a server may be using DIR meanwhile. A file in DIR that
-differs from its backup is renamed to *.quarantine, but an empty backup
-replaces no file.
+DIR.replaced; --in-place removes those that are backed up. Without --output,
+recover only restores the blobs that are missing from DIR; a server may be
+using DIR meanwhile. A file in DIR that differs from its backup is renamed to
+*.quarantine, but an empty backup replaces no file.
 
 If DATA.FS is the configured Data.fs, DIR is by default the configured blob
 directory. The blob directory of another configured database is refused.
 
 If the configuration has several databases and the output is a directory,
 all are recovered to the same MOMENT, each into NAME/Data.fs and NAME/blobs
-there. If a reference between them leads to a missing object, recover exits
-with code 4. After replacing one configured Data.fs, it warns of those.
+there. --in-place also recovers all. If a reference between them leads to a
+missing object, recover exits with code 4. After replacing one configured
+Data.fs, it warns of those.
 
 --if-missing is for every start of a server. It recovers a missing or empty
 DATA.FS from the most recent of the repository and its targets. If one of
@@ -71,14 +80,17 @@ or if its blob directory is lost.`,
 		Example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01T10:30",
 		Codes:     []int{3, 4, 5, 6, 75},
-		Usual:     "repository output at blobs",
+		Usual:     "repository output at in-place blobs",
 		Use:       site.Examines | site.Decrypts,
 		Is:        app.Portable | app.Hooked | app.Recovers | app.ReadsOne,
 		Unchanged: "the repository is unchanged, and no transaction of an existing output was lost",
 		Settings:  "repository no-blobs jobs" + app.PlaceSettings,
 		Unused: []app.Unused{{Options: "at stdout discard unverified",
 			Why:  "cannot be used with --if-missing, which writes the newest state to a new file",
-			When: func(v *app.Values) bool { return v.IsOn("if-missing") }}},
+			When: func(v *app.Values) bool { return v.IsOn("if-missing") }},
+			{Options: "output blobs stdout if-missing unverified",
+				Why:  "cannot be used with --in-place, which writes the configured Data.fs and its blobs",
+				When: func(v *app.Values) bool { return v.IsOn("in-place") }}},
 		ListedWith: "deep:blobs",
 		Options:    func() app.Options { return &recoverOptions{} },
 		Run:        runRecoveries,
@@ -91,6 +103,7 @@ type recoverOptions struct {
 	output, at            string
 	discard, deep, stdout bool
 	ifMissing, unverified bool
+	inPlace               bool
 	isPresent             bool  // with ifMissing: the output existed before any hook
 	unusable              error // with ifMissing: why no server may start on that output
 }
@@ -98,9 +111,10 @@ type recoverOptions struct {
 func (o *recoverOptions) Flags() []cli.Flag {
 	return o.WithPlace(
 		o.RepositoryFlag(),
-		app.TextFlag(&o.output, "output o", "", "write `DATA.FS`. An existing file is replaced after everything was "+
-			"verified; an earlier recovery is extended"),
+		app.TextFlag(&o.output, "output o", "", "write, replace or extend `DATA.FS`"),
 		app.AtFlag(&o.at, "recover takes the latest, or asks at a terminal"),
+		app.BoolFlag(&o.inPlace, "in-place",
+			"take the configured Data.fs and its blobs back; ZEO must be stopped"),
 		app.BoolFlag(&o.ifMissing, "if-missing", "recover only a missing or empty DATA.FS, unless the repository and "+
 			"its targets are new; DATA.FS is by default the configured one"),
 		app.BoolFlag(&o.discard, "discard",
@@ -132,7 +146,10 @@ func (o *recoverOptions) Advisor() app.Advisor {
 	a := c.AdvisorFor(data)
 	a.MayBeNew = o.ifMissing
 	a.Recovery = &app.RecoveryAdvice{Output: o.output, Blobs: o.Blobs, At: cmp.Or(o.ExactAt, o.at)}
-	a.Recovery.Switches = map[string]bool{
+	if o.inPlace {
+		a.Recovery.Output, a.Recovery.Blobs = "", ""
+	}
+	a.Recovery.Switches = map[string]bool{"in-place": o.inPlace,
 		"discard": o.discard, "no-blobs": o.NoBlobs, "deep": o.deep, "skip-missing-blobs": o.SkipMissingBlobs,
 		"blob-link": o.BlobLink, "dry-run": o.DryRun, "stdout": o.stdout, "unverified": o.unverified}
 	return a
@@ -173,13 +190,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *ui.Console) (any, e
 	if toStdout {
 		r.Stdout = out.Stdout
 	}
-	o.HasOneAttempt = toStdout || o.unverified || o.SkipMissingBlobs && !o.BlobLink
-	var res restore.RecoverResult
-	err = copysearch.WithValue(ctx, &o.Common, at, out, func(source backend.Place, at restore.Moment) (err error) {
-		r.Source, r.At = source, at
-		res, err = o.recoverWith(ctx, r, out)
-		return err
-	})
+	res, err := o.recoverAt(ctx, at, r, out, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -195,6 +206,23 @@ func runRecover(ctx context.Context, o *recoverOptions, out *ui.Console) (any, e
 	return res, out.Report(res, func(w io.Writer) { printRecovery(w, res) })
 }
 
+// recoverAt recovers from the copy that has the recovery point. accept may refuse that copy, and may be nil.
+func (o *recoverOptions) recoverAt(ctx context.Context, at moment.Value, r restore.RecoverOptions, out *ui.Console,
+	accept func(context.Context, backend.Source) error) (res restore.RecoverResult, err error) {
+	o.HasOneAttempt = o.stdout || o.unverified || o.SkipMissingBlobs && !o.BlobLink
+	err = copysearch.WithValue(ctx, &o.Common, at, out, func(source backend.Place, at restore.Moment) (err error) {
+		if accept != nil {
+			if err := accept(ctx, source); err != nil {
+				return err
+			}
+		}
+		r.Source, r.At = source, at
+		res, err = o.recoverWith(ctx, r, out)
+		return err
+	})
+	return res, err
+}
+
 // recovery returns the options of the recovery, without its source and its moment.
 func (o *recoverOptions) recovery(out *ui.Console) (restore.RecoverOptions, error) {
 	blobs, err := o.BlobsIn(o.Blobs, o.watchedBlobs())
@@ -204,7 +232,7 @@ func (o *recoverOptions) recovery(out *ui.Console) (restore.RecoverOptions, erro
 	return restore.RecoverOptions{Output: o.output, DryRun: o.DryRun, Jobs: o.Jobs, Discard: o.discard,
 		IfMissing: o.ifMissing, Log: out.Logger(), Blobs: restore.BlobOptions{Directory: blobs.Directory,
 			None: blobs.None, Link: blobs.Link, Deep: o.deep, SkipMissing: blobs.SkipMissing},
-		Unverified: o.unverified, KeepsBlobs: o.keepsBlobs(blobs.Directory, out.Logger())}, err
+		Unverified: o.unverified, InPlace: o.inPlace, KeepsBlobs: o.keepsBlobs(blobs.Directory, out.Logger())}, err
 }
 
 // recoverWith recovers, and shows the progress.

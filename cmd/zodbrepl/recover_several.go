@@ -21,6 +21,9 @@ func runRecoveries(ctx context.Context, r *app.Request) error {
 	if r.Options.(*recoverOptions).ifMissing {
 		return runRecoveriesIfMissing(ctx, r)
 	}
+	if r.Options.(*recoverOptions).inPlace {
+		return runInPlace(ctx, r)
+	}
 	if !r.IsForSeveral() {
 		return app.EachWithResult(runRecover)(ctx, r)
 	}
@@ -40,7 +43,11 @@ func runRecoveries(ctx context.Context, r *app.Request) error {
 	if err != nil || all.DryRun {
 		return err
 	}
-	out := r.Console()
+	return reportFit(ctx, recovered, r.Console())
+}
+
+// reportFit checks the references between databases that were recovered together.
+func reportFit(ctx context.Context, recovered []integrity.Database, out *ui.Console) error {
 	checked, err := checkFit(ctx, recovered, out.Logger())
 	if err == nil && !out.JSON {
 		plain.Fprintf(out.ResultWriter(), "checked %s between the databases\n", fault.Count(checked, "reference"))

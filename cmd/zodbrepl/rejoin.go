@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
@@ -51,9 +52,12 @@ Then rejoin renames the whole old Data.fs to DATA.FS.diverged-TID, and watch
 builds a new one from the full backup. --dry-run reports whether this is so,
 and the disk space that it needs.
 
-Stop the ZEO server first. A standby whose Data.fs has diverged from the
-history of its master rejoins in the same way. After a crash, run rejoin
-again.
+Stop the ZEO server first. The service (zodbrepl run) may keep running, and
+follows the master afterwards. After a crash, run rejoin again.
+
+A standby whose Data.fs has diverged from the history of its master rejoins
+in the same way. If the master has begun a rollback (recover --in-place),
+rejoin waits until that has arrived, or exits with code 75 after --timeout.
 
 The exit code is 3 if, according to the repository, no other host was
 promoted after this one, or if a server has Data.fs open. It is 5 if both
@@ -76,6 +80,7 @@ or may have been, but cannot be followed yet.`,
 type rejoinOptions struct {
 	app.Common
 	yieldPromotion bool
+	timeout        time.Duration
 }
 
 func (o *rejoinOptions) Flags() []cli.Flag {
@@ -88,6 +93,7 @@ func (o *rejoinOptions) Flags() []cli.Flag {
 		o.DryRunFlag(),
 		app.BoolFlag(&o.yieldPromotion, "yield-promotion",
 			"if both nodes were promoted to the same epoch: give up the promotion of this node"),
+		app.TimeFlag(&o.timeout, "timeout", time.Hour, "wait at most `TIME` for a rollback of the master"),
 		o.JSONFlag(), o.VerboseFlag(),
 	)
 }
@@ -110,15 +116,19 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *ui.Console) (any, err
 	r := rejoin.Options{Data: o.Data, Source: source, Blobs: o.Blobs, DryRun: o.DryRun,
 		YieldPromotion: o.yieldPromotion, Log: out.Logger()}
 	r.Next = o.Advisor().Complete(fault.Run("watch", "--from", "REPOSITORY", "--data", "DATA.FS")).String()
+	if service.Runs(o.Data) { // it starts watch
+		r.Next = o.Advisor().Complete(fault.Run("status", "--data", "DATA.FS")).String()
+	}
 	var lost lostWork
 	r.Summary = func(ctx context.Context, res rejoin.Result) string {
-		lost = lostWork{findLostWork(ctx, o.NewProgress(out), res), o.savedOptions(res)}
+		lost.Work = findLostWork(ctx, o.NewProgress(out), res.Data, res.Common.LastTID)
+		lost.source = o.savedOptions(res)
 		lost.addCommands()
 		var text strings.Builder
 		lost.print(&text, len(lost.Items))
 		return text.String()
 	}
-	res, err := rejoin.Run(ctx, r)
+	res, err := o.runInTurn(ctx, r)
 	if errors.Is(err, fault.Refused) {
 		stale := timeout.Do(ctx, timeout.Limit{Where: source, After: otherCopiesLimit},
 			func() error { return o.promotionElsewhere(ctx, source, r.Log) })
@@ -136,7 +146,7 @@ func runRejoin(ctx context.Context, o *rejoinOptions, out *ui.Console) (any, err
 			"repository", source, "next", "make the new master ship there, or give watch one of its targets as --from")
 	}
 	if res.DryRun && res.Only.Transactions > 0 && !isDiscarded(out.Stdout) {
-		lost.Work = findLostWork(ctx, o.NewProgress(out), res)
+		lost.Work = findLostWork(ctx, o.NewProgress(out), res.Data, res.Common.LastTID)
 	}
 	return res, out.Report(rejoinDocument{res, lost.Work}, func(w io.Writer) {
 		res := res

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
@@ -24,6 +25,7 @@ import (
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
+	"zodbrepl/restore/node"
 	"zodbrepl/restore/repair"
 )
 
@@ -34,8 +36,8 @@ func repairCommand() *app.Command {
 		Text: `With -f, repair compares Data.fs with its backups, and writes the good bytes
 over each damaged range. Transactions that are not backed up yet stay as they
 are. The overwritten bytes are saved as DATA.FS.overwritten-TIME. Stop the
-ZEO server first, or on a standby watch: repair takes ZODB's lock. With
---blobs it also reads every blob, and restores those that are missing or
+ZEO server first, or a watch outside the service: repair takes ZODB's lock.
+With --blobs it also reads every blob, and restores those that are missing or
 damaged; for that the server may keep running. If a backup is damaged too,
 repair reads it from an older chain, from --from or from a target.
 
@@ -120,7 +122,7 @@ func runRepair(ctx context.Context, o *repairOptions, out *ui.Console) error {
 	}
 	if _, lost := os.Stat(o.Data); o.Data != "" && ctx.Err() == nil && (lost == nil || res.Repository == "") {
 		o.Data = site.Absolute(o.Data)
-		data, failed := repair.Data(ctx, repair.DataOptions{Path: o.Data, Blobs: site.Absolute(o.Blobs),
+		data, failed := repairData(ctx, repair.DataOptions{Path: o.Data, Blobs: site.Absolute(o.Blobs),
 			Sources: sources, DryRun: o.DryRun, Jobs: o.Jobs, Progress: tell, BlobProgress: tellBlobs,
 			Log: out.Logger()})
 		// No server waits for this repair, and "nothing needs a repair" must hold for the backups too.
@@ -162,6 +164,19 @@ func runRepair(ctx context.Context, o *repairOptions, out *ui.Console) error {
 		printRepair(w, res)
 		printPlaces(w, doc.Places)
 	}))
+}
+
+// repairData makes the service of a standby wait meanwhile: its watch has ZODB's lock.
+func repairData(ctx context.Context, o repair.DataOptions) (repair.Result, error) {
+	st, _, _ := node.ReadState(o.Path) // then the repair refuses the holder of the lock
+	if st.Role == node.Standby && !o.DryRun && service.Runs(o.Path) {
+		resume, err := service.Pause(ctx, o.Path, "repair")
+		if err != nil {
+			return repair.Result{}, err
+		}
+		defer resume()
+	}
+	return repair.Data(ctx, o)
 }
 
 // repairDocument is the result of repair in JSON.

@@ -24,7 +24,6 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/health/retire"
-	"zodbrepl/restore"
 	"zodbrepl/restore/export"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/monitor"
@@ -67,7 +66,7 @@ var documents = map[string][]any{
 	"notify":   {notification{}},
 	"promote":  {standby.PromoteResult{}},
 	"prune":    {pruneDocument{}},
-	"recover":  {restore.RecoverResult{}},
+	"recover":  {inPlaceDocument{}},
 	"rejoin":   {rejoinDocument{}},
 	"repair":   {repairDocument{}},
 	"retire":   {retire.Result{}},
@@ -125,7 +124,7 @@ func (r *reflection) value(t reflect.Type) object {
 // releasedNames gives a type the name that it has in the released schemas.
 var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
 	"main.repairDocument", "repair.Result", "main.rejoinDocument", "rejoin.Result",
-	"main.pruneDocument", "incremental.PruneResult",
+	"main.pruneDocument", "incremental.PruneResult", "main.inPlaceDocument", "restore.RecoverResult",
 	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
 	"verify.", "incremental.",
 	"browse.", "look.", "patchstate.", "patching.", "setup.Result", "initDocument", "setup.", "",

@@ -151,7 +151,7 @@ func (o FileOptions) explain(ctx context.Context, newest []repository.Increment,
 }
 
 func (o FileOptions) rejoinStep() fault.Step {
-	return fault.Stepf("stop watch, and start it again after this command: %s",
+	return fault.Stepf("unless the service runs it, stop watch for this command: %s",
 		fault.Run("rejoin", "--data", o.Path, "--from", o.Sources[0]))
 }
 

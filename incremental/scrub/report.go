@@ -120,8 +120,8 @@ func (r *Report) Err() error {
 
 // RepairStep returns the next step for a Data.fs that differs from its backups in a repository.
 func RepairStep(data, repo string) fault.Step {
-	return fault.Stepf("stop the ZEO server (on a standby, stop watch), and do not start it or pack before this "+
-		"repair: %s\nif the master's Data.fs was changed on purpose, accept it as it is: %s",
+	return fault.Stepf("stop the ZEO server (on a standby, a watch outside the service), and do not start it or "+
+		"pack before this repair: %s\nif the master's Data.fs was changed on purpose, accept it as it is: %s",
 		fault.Run("repair", "-f", data, "-r", repo), fault.Run("backup", "--replaced"))
 }
 

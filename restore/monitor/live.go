@@ -111,9 +111,9 @@ func (l *Live) Paused(yes bool) {
 		l.moved = now
 		var err error
 		if yes {
-			err = fault.New(nil, "nothing is backed up while the role of this master is handed over").
-				Remedy("to finish the handover, run %s again\nto withdraw the offer, run %s", fault.Run("handover"),
-					fault.Run("handover", "--cancel"))
+			err = fault.New(nil, "nothing is backed up during a handover or a recovery in place").
+				Remedy("to finish an interrupted handover, run %s again\nto withdraw its offer, run %s",
+					fault.Run("handover"), fault.Run("handover", "--cancel"))
 		}
 		l.paused.set(err)
 	})

@@ -55,7 +55,8 @@ func LockRefusal(data string, err error) error {
 		Because(err).Keeping("nothing was changed")
 	if st, _, _ := ReadState(data); st.Role == Standby {
 		return e.Remedy("identify the process: %s\nif it is ZEO, stop it: this host is a standby\n"+
-			"if it is watch, start no second one; to run another command, stop watch first", locked.Find())
+			"if it is watch, start no second one; only rejoin and repair pause that of the service, so otherwise "+
+			"stop watch first", locked.Find())
 	}
 	return e.Remedy("unless this host is the current master, stop that process, and try again (to identify it: %s)",
 		locked.Find())
@@ -84,8 +85,9 @@ func Diverged(data string, st State, how string) error {
 func Altered(data string, st State) error {
 	err := Diverged(data, st, fmt.Sprintf("its bytes before position %d are not those that were applied",
 		st.Applied.Position))
-	return fault.New(nil, "").Because(err).Remedy("if no server has written to it, it is damaged; stop watch, then: "+
-		"%s\n%s", fault.Run("repair", "-f", data, "-r", cmp.Or(st.Source, "REPOSITORY")), fault.NextStep(err))
+	return fault.New(nil, "").Because(err).Remedy("if no server has written to it, it is damaged; unless the service "+
+		"runs it, stop watch; then: %s\n%s", fault.Run("repair", "-f", data, "-r", cmp.Or(st.Source, "REPOSITORY")),
+		fault.NextStep(err))
 }
 
 // TimeText returns the time of a tid as messages have it.

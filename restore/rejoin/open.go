@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/repo/rollback"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
@@ -93,8 +94,8 @@ func (r *rejoin) open(ctx context.Context) (err error) {
 	return err
 }
 
-// follows reports whether a watch of this standby continues by itself: none has found a divergence, and Data.fs agrees
-// with the state.
+// follows reports whether a watch of this standby continues by itself: none has found a divergence, Data.fs agrees
+// with the state, and the master has not gone back since.
 func (r *rejoin) follows(ctx context.Context) (bool, error) {
 	st := r.state
 	if st.Rejoin.IsPending() || st.Condition.Name == node.ConditionDiverged {
@@ -108,5 +109,12 @@ func (r *rejoin) follows(ctx context.Context) (bool, error) {
 		r.Log.Info("this standby has left the history of the source", "data", r.Data, "err", err)
 		return false, nil
 	}
-	return err == nil, err
+	if err != nil {
+		return false, err
+	}
+
+	if r.isRolledBack, err = rollback.Arrived(ctx, r.Source, st.Applied.Boundary, r.file); err != nil {
+		return false, node.Unreadable(err)
+	}
+	return !r.isRolledBack, nil
 }

@@ -63,7 +63,9 @@ func (r *rejoin) plan(ctx context.Context) error {
 	}
 	at := newest.Ref()
 	if applied := r.res.Applied; applied != nil {
-		r.advance(ctx, head, applied)
+		if !r.isRolledBack {
+			r.advance(ctx, head, applied)
+		}
 		at = applied.Entry
 	}
 	r.zeros, err = r.log.Zeros(ctx, at)

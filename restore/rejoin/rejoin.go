@@ -175,6 +175,8 @@ type rejoin struct {
 	res       Result
 	state     node.State
 	stateless bool
+	// isRolledBack: the entries after those that this standby has applied lead to a rollback, so it must skip them.
+	isRolledBack bool
 
 	osf    *os.File          // nil: no file
 	file   *filestorage.File // nil: no file, or one that is no Data.fs

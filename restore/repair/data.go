@@ -151,8 +151,8 @@ func (r *dataRepair) run(ctx context.Context, found scrub.Result) error {
 		return r.settleObjects(ctx, mended, structure.End)
 	}
 	return fault.New(nil, "%s is damaged, and in use", r.Path).Because(r.busy).Keeping("Data.fs is unchanged").
-		Remedy("stop the ZEO server (on a standby, stop watch), and do not start it or pack before this repair: %s",
-			fault.Run("repair", "-f", r.Path, "-r", r.Sources[0]))
+		Remedy("stop the ZEO server (on a standby, a watch outside the service), and do not start it or pack "+
+			"before this repair: %s", fault.Run("repair", "-f", r.Path, "-r", r.Sources[0]))
 }
 
 func (r *dataRepair) fromElsewhere() fault.Step {

@@ -35,6 +35,8 @@ const (
 	ifMissing = "ZODBREPL_DATA=$SITE/a/Data.fs ZODBREPL_BLOBS=$SITE/a/blobs ZODBREPL_REPOSITORY=$SITE/repo " +
 		"ZODBREPL_TARGETS=$SITE/share recover --if-missing"
 
+	inPlace = "ZODBREPL_DATA=$SITE/a/Data.fs ZODBREPL_BLOBS=$SITE/a/blobs ZODBREPL_REPOSITORY=$SITE/repo " +
+		"ZODBREPL_CODEC=none recover --in-place"
 	recoverSpare = "recover -r repo -o b/Data.fs --blobs b/blobs"
 )
 
@@ -171,6 +173,23 @@ var trials = map[string]func(s *site) trial{
 			}
 			return errors.Join(s.isAt("a", back), s.keeps("a", commit{blob: later.blob}))
 		}}
+	},
+	"recover in place backs up, rolls back and removes blobs": func(s *site) trial {
+		back, later := s.begin(backup), s.store("a", 1)
+		return trial{line: inPlace + " --at " + back.tid.String(),
+			isDone: func() bool { return !s.has("a/*.replaced") }, loss: func(code int) error {
+				if code != 0 && s.isAt("a", later) == nil {
+					return nil
+				}
+				return errors.Join(s.isAt("a", back), s.recovers("repo", later))
+			}}
+	},
+	"recover in place meets a blob whose backup is damaged": func(s *site) trial {
+		back, later := s.begin(backup), s.store("a", 2)
+		s.run(backup)
+		s.damage("repo/" + blob.Store.Path(2, later.tid))
+		return trial{line: inPlace + " --at " + back.tid.String(),
+			loss: func(int) error { return s.keeps("a", commit{blob: later.blob}) }}
 	},
 	"recover extends an earlier recovery": func(s *site) trial {
 		first, last := s.begin(backup), s.store("a", 2)

@@ -78,6 +78,8 @@ var allowed = []struct{ from, to string }{
 	{"internal/repo/marks", "incremental/backend incremental/history incremental/repository internal/repo/dirlimit"},
 	{"internal/repo/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +
 		"internal/repo/hintfacts internal/sys/nodename internal/text/units"},
+	{"internal/repo/rollback", "filestorage incremental/backend incremental/history incremental/repository " +
+		"internal/fault internal/text/strictjson"},
 	{"internal/repo/roster", "incremental/backend incremental/hints incremental/history incremental/repository " +
 		"internal/repo/hintfacts"},
 	{"internal/repo/standbyfile", "incremental/backend internal/repo/legacy"},
@@ -129,7 +131,7 @@ var allowed = []struct{ from, to string }{
 	{"incremental/internal/patchmaker", "internal/... incremental/history"},
 	{"incremental/internal/idlist", "incremental/blob"},
 	{"incremental/internal/inflate", ""},
-	{"incremental/internal/layout", ""},
+	{"incremental/internal/layout", "internal/sys/lockfile"},
 	{"incremental/backend", "internal/... filestorage incremental/blob incremental/history"},
 	{"incremental/history", "internal/... filestorage"},
 	{"incremental/codec", "internal/... incremental/internal/inflate"},

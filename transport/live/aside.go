@@ -10,14 +10,12 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/lockfile"
 )
 
 const (
-	// asideName is the name of the file in a repository that a handover holds while it needs the repository for
-	// itself. A process that dies lets go of it, and the live backup continues.
-	asideName = "zodbrepl.handover.lock"
-	// lookAside is the pause between two looks at it. ZEO does not run meanwhile. But each look wakes an idle host,
-	// and six wake-ups a second cost more than 0.1 % of a core.
+	// lookAside is the pause between two looks at lockfile.Aside. ZEO does not run meanwhile. But each look wakes an
+	// idle host, and six wake-ups a second cost more than 0.1 % of a core.
 	lookAside = time.Second / 2
 	// asidePatience is the time that a live backup has for its last increment.
 	asidePatience = 3 * farewell
@@ -31,7 +29,7 @@ var errAside = errors.New("a handover needs the repository")
 // when it does not stop within half a minute.
 func StepAside(ctx context.Context, repository backend.Dir) (release func(), err error) {
 	wish, err := awaitLock(ctx, lockPatience, func() (*backend.Lock, error) { // whoever looks has it for a moment
-		return backend.LockFile(repository.Path(asideName), "handover from "+repository.String())
+		return backend.LockFile(repository.Path(lockfile.Aside), "repository "+repository.String())
 	})
 	if err != nil {
 		return nil, err
@@ -56,7 +54,7 @@ func awaitLock(ctx context.Context, limit time.Duration, take func() (*backend.L
 
 // mustStepAside reports whether a handover needs the repository.
 func mustStepAside(repository backend.Dir) bool {
-	return backend.IsLocked(repository.Path(asideName))
+	return backend.IsLocked(repository.Path(lockfile.Aside))
 }
 
 // stepAside ends a run when a handover needs the repository.
@@ -78,7 +76,7 @@ func (o Options) awaitHandover(ctx context.Context) {
 		state, next := "", fault.Step{}
 		switch {
 		case mustStepAside(o.Repository):
-			state, next = "running", fault.Text("wait for the handover to finish")
+			state, next = "running", fault.Text("wait for that command to finish")
 		case isOffered(ctx, o.Repository):
 			state = "offered"
 			next = fault.Stepf("to finish the handover, run %s\nto withdraw the offer, run %s", fault.Run("handover"),
@@ -88,7 +86,7 @@ func (o Options) awaitHandover(ctx context.Context) {
 		}
 		o.Observer.Paused(true)
 		if reported.IsNewReason("handover", state) {
-			o.Log.Warn("nothing is backed up while the role of this master is handed over", "data", o.Data, "next",
+			o.Log.Warn("nothing is backed up during a handover or a recovery in place", "data", o.Data, "next",
 				next)
 		}
 	}

@@ -156,7 +156,7 @@ func run(ctx context.Context, o Options) error {
 		return err
 	}
 	if err != nil {
-		m.Log.Warn("the final increment failed; the handover will make it", "data", m.Data, "err", err)
+		m.Log.Warn("the final increment failed; the waiting command will make it", "data", m.Data, "err", err)
 	}
 	return errAside
 }

@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
@@ -72,7 +73,10 @@ func (m *master) run(ctx context.Context) error {
 		default:
 			pause = 0
 		}
-		if jerr := m.begin(ctx); jerr == nil {
+		if jerr := m.begin(ctx); jerr == nil && errors.Is(err, lockfile.ErrHere) {
+			m.beside(ctx, m.awaitRepository)
+			pause = 0
+		} else if jerr == nil {
 			wait := m.Every
 			if err != nil {
 				wait = pause
@@ -94,22 +98,35 @@ func (m *master) run(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// backup makes an increment. Commits go on into the journal behind the last one meanwhile: a full takes long.
+// backup makes an increment.
 func (m *master) backup(ctx context.Context) (err error) {
+	had := m.brought
+	m.beside(ctx, func(ctx context.Context) { err = m.Backup(ctx, had) })
+	return err
+}
+
+// beside calls work. Commits go on into the journal behind the last increment meanwhile: a full takes long.
+func (m *master) beside(ctx context.Context, work func(context.Context)) {
 	following, stop := context.WithCancel(ctx)
-	ended, had := make(chan struct{}), m.brought
+	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		defer stop()
-		err = m.Backup(ctx, had)
+		work(ctx)
 	}()
 	if m.enc != nil {
 		m.busy = true
-		_ = m.follow(following) // the backup is running already
+		_ = m.follow(following) // a backup is running already
 		m.busy = false
 	}
 	<-ended
-	return err
+}
+
+// awaitRepository waits for the run of this host that has the lock of the repository, such as backup --full.
+func (m *master) awaitRepository(ctx context.Context) {
+	for clock.Sleep(ctx, between) == nil && backend.IsLocked(m.Repository.Path(lockfile.Writing)) {
+		m.Observer.Moved()
+	}
 }
 
 // begin begins the journal behind the newest entry, unless it has begun.

@@ -240,16 +240,15 @@ func (s *sender) ship(ctx context.Context, now streamed) (err error) {
 	return err
 }
 
-// turnLimit is how long another shipment of this host may delay ours before that is an outage.
-const turnLimit = 10 * time.Second
-
-// shipInTurn waits for another shipment of this host, such as that of backup --name, if the journal goes on beside.
-func (s *sender) shipInTurn(ctx context.Context, known, beside bool) (err error) {
-	_ = clock.Poll(ctx, turnLimit, between, func() bool {
-		err = s.Ship(ctx, known)
-		return !beside || !errors.Is(err, lockfile.ErrHere)
-	})
-	return err
+// shipInTurn waits for another shipment of this host if the journal goes on beside. That of backup --full may take
+// hours.
+func (s *sender) shipInTurn(ctx context.Context, known, beside bool) error {
+	for {
+		err := s.Ship(ctx, known)
+		if !beside || !errors.Is(err, lockfile.ErrHere) || clock.Sleep(ctx, between) != nil {
+			return err
+		}
+	}
 }
 
 // extend brings the next bytes to the place, up to an end. What follows within durableEvery of the last fsync becomes

@@ -2,6 +2,8 @@
 // docs/format.md.
 package layout
 
+import "zodbrepl/internal/sys/lockfile"
+
 // The names in a repository (the first five are repozo's; ZODB: scripts/repozo.py):
 //
 //	<stamp>.fs .fsz            a full, plain or gzip'd
@@ -33,7 +35,7 @@ const (
 	DeltaExt         = ".deltafs"
 	DatExt           = ".dat"
 	BlobsExt         = ".blobs"
-	LockName         = "zodbrepl.lock"
+	LockName         = lockfile.Writing
 	NamesLock        = "zodbrepl.names.lock"
 	IndexExt         = ".index"
 	QuarantinePrefix = "quarantine-"

@@ -136,7 +136,8 @@ func (c *Case) surveyEarlier(ctx context.Context) (Survey, error) {
 	if name := c.Earlier.Name(); err == nil && s.Lost == 0 && end < c.End.Position {
 		err = fault.New(fault.Corrupt, "%s cannot be compared with the full backup: its transactions after "+
 			"position %d cannot be read", name, end).Keeping("Data.fs is unchanged").
-			Remedy("stop watch, then: %s", fault.Run("repair", "-f", name, "-r", c.Repository))
+			Remedy("unless the service runs it, stop watch; then: %s",
+				fault.Run("repair", "-f", name, "-r", c.Repository))
 	}
 	if err != nil {
 		return Survey{}, err

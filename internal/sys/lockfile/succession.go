@@ -22,6 +22,13 @@ import (
 // Running is the name of the lock that a repository has while a live backup runs.
 const Running = "zodbrepl.running.lock"
 
+// Aside is the name of the lock that a command holds while it needs a repository for itself: a handover, or a recovery
+// in place. A live backup waits meanwhile, and continues when that command ends or dies.
+const Aside = "zodbrepl.handover.lock"
+
+// Writing is the name of the lock of the run that changes a repository.
+const Writing = "zodbrepl.lock"
+
 const (
 	// farewell is the time that a former master which is alive has to release its locks.
 	farewell = 10 * time.Second

@@ -130,7 +130,7 @@ func (v *Values) Configure() (several []config.Storage, err error) {
 		return nil, v.setWithoutFile()
 	case len(selected) == 1:
 		return nil, v.setStorage(file, selected[0])
-	case is.Has(ForEach | ForAll), is.Has(Recovers) && (IsDirectory(v.Text("output")) || v.IsOn("if-missing")):
+	case is.Has(ForEach | ForAll), is.Has(Recovers) && (IsDirectory(v.Text("output")) || v.writesConfigured()):
 		return selected, v.setFrom(file, selected[0], "parallel", "node-name", "time-zone")
 	case is.Has(Recovers):
 		return nil, ambiguous(file.Path, selected, "\nto recover all of them, create a directory, and give it with -o")
@@ -278,9 +278,12 @@ func (c *Common) GivenKeeps() []string {
 	})
 }
 
+// writesConfigured reports whether the output of a recovery is the configured Data.fs.
+func (v *Values) writesConfigured() bool { return v.IsOn("if-missing") || v.IsOn("in-place") }
+
 // setBlobsOfOutput gives recover the blob directory of a database if the output is its Data.fs. A recovery to another
 // path must not get it, so "blobs" is no ordinary setting of recover. That Data.fs is the default output only with
-// --if-missing, which replaces nothing.
+// --in-place, and with --if-missing, which replaces nothing.
 func (v *Values) setBlobsOfOutput(s config.Storage) error {
 	if !v.command.Is.Has(Recovers) {
 		return nil
@@ -291,7 +294,7 @@ func (v *Values) setBlobsOfOutput(s config.Storage) error {
 		}
 		return First(s, name)
 	}
-	if data := value("data"); v.IsOn("if-missing") && !v.isSet("output") && data != "" {
+	if data := value("data"); v.writesConfigured() && !v.isSet("output") && data != "" {
 		if err := v.assign("output", data); err != nil {
 			return err
 		}

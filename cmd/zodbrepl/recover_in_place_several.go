@@ -1,0 +1,83 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore/integrity"
+)
+
+// runSeveralInPlace recovers all databases to one recovery point. Their notices stay until the last one is recovered,
+// so that the run after an interruption gives the others the same point.
+func runSeveralInPlace(ctx context.Context, r *app.Request) error {
+	var all []*inPlace
+	out := r.Console()
+	for _, j := range r.Jobs {
+		if err := errors.Join(j.Unresolved, j.Invalid); err != nil {
+			return err
+		}
+		p, err := newInPlace(ctx, j.Options.(*recoverOptions), out)
+		if err != nil {
+			return fault.New(nil, "database %s", j.Storage).Because(err)
+		}
+		defer p.release()
+		all = append(all, p)
+	}
+
+	err := prepareSeveral(ctx, all, out)
+	if err == nil {
+		err = app.EachWithResult(func(ctx context.Context, o *recoverOptions, out *ui.Console) (any, error) {
+			p := all[slices.IndexFunc(all, func(p *inPlace) bool { return p.recoverOptions == o })]
+			p.out = out
+			p.backup.out = out
+			p.backup.base.Log = out.Logger()
+			return p.run(ctx)
+		})(ctx, r)
+	}
+	if err != nil && slices.ContainsFunc(all, func(p *inPlace) bool { return p.isUnfinished }) {
+		return err
+	}
+
+	var databases []integrity.Database
+	for _, p := range all {
+		p.withdraw(ctx)
+		databases = append(databases, integrity.Database{Name: p.Storage, Path: p.output})
+	}
+	if err != nil || all[0].DryRun {
+		return err
+	}
+	return reportFit(ctx, databases, out)
+}
+
+// prepareSeveral finds what would stop one database before another is changed. A database with a hook is only examined
+// after it, since that hook usually stops the server.
+func prepareSeveral(ctx context.Context, all []*inPlace, out *ui.Console) error {
+	point, err := readPoint(ctx, out, all...)
+	if err != nil {
+		return err
+	}
+	if point.Latest && point.Before {
+		return fault.New(fault.Usage, "recover: before:latest is another recovery point in each database").
+			Remedy("give a time or a name, or select a database with --storage")
+	}
+
+	for _, p := range all {
+		p.point = point
+		if p.DryRun || p.Before != "" {
+			continue
+		}
+		err := p.begin(ctx)
+		if err == nil {
+			_, err = p.locate(ctx)
+		}
+		if err != nil {
+			return fault.New(nil, "database %s", p.Storage).Because(p.Advisor().Explain(err)).
+				Keeping("no database was changed")
+		}
+	}
+	return nil
+}
