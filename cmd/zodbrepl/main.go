@@ -17,6 +17,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/cmd/zodbrepl/internal/journald"
+	"zodbrepl/cmd/zodbrepl/internal/setup/worker"
 	"zodbrepl/cmd/zodbrepl/internal/supervise"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/timeout"
@@ -62,6 +63,9 @@ func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 			fmt.Fprintln(journald.At(stderr, slog.LevelError), "zodbrepl:", fault.Explain(err))
 		}
 		return fault.ExitCode(err)
+	}
+	if len(args) == 2 && args[1] == worker.Word { // not for people: init runs it as the user of a database
+		return fault.ExitCode(worker.Serve(ctx, os.Stdin, stdout))
 	}
 	return fault.ExitCode(execute(ctx, args, stdout, stderr))
 }

@@ -209,8 +209,12 @@ var allowed = []struct{ from, to string }{
 		"incremental/hints incremental/repository restore/monitor restore/node"},
 	{"cmd/zodbrepl/internal/service", "internal/... incremental/backend restore/node"},
 	{"cmd/zodbrepl/internal/setup", "internal/... cmd/zodbrepl/internal/app cmd/zodbrepl/internal/config " +
-		"cmd/zodbrepl/internal/site cmd/zodbrepl/internal/ui restore/monitor restore/node transport " +
-		"transport/encrypted"},
+		"cmd/zodbrepl/internal/service cmd/zodbrepl/internal/setup/units cmd/zodbrepl/internal/setup/worker " +
+		"cmd/zodbrepl/internal/site cmd/zodbrepl/internal/ui filestorage incremental incremental/history " +
+		"restore/monitor restore/node transport transport/encrypted"},
+	{"cmd/zodbrepl/internal/setup/units", "internal/..."},
+	{"cmd/zodbrepl/internal/setup/worker", "internal/... cmd/zodbrepl/internal/app cmd/zodbrepl/internal/site " +
+		"cmd/zodbrepl/internal/ui incremental/backend incremental/history incremental/repository restore transport"},
 	{"cmd/zodbrepl/internal/site", "internal/... cmd/zodbrepl/internal/config incremental/backend incremental/hints " +
 		"incremental/history incremental/repository restore/node transport transport/encrypted"},
 	{"cmd/zodbrepl/internal/supervise", ""},

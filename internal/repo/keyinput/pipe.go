@@ -106,6 +106,19 @@ func open(path string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
+// Hold makes a key that a person has typed readable as if it had come through a pipe, until forget is called.
+func Hold(text []byte) (path string, forget func()) {
+	path = "/dev/typed-key"
+	received.Lock()
+	defer received.Unlock()
+	received.byPath[path] = delivery{text: text}
+	return path, func() {
+		received.Lock()
+		defer received.Unlock()
+		delete(received.byPath, path)
+	}
+}
+
 // FromPipe returns what Receive has read from a path, even if the pipe is gone. isPipe is false for any other file.
 func FromPipe(path string) (text []byte, isPipe bool, err error) {
 	path, _ = filepath.Abs(path) // without a working directory, a relative path is no pipe

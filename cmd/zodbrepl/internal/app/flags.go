@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/nodename"
@@ -168,7 +169,7 @@ func (c *Common) checkShared() error {
 		return fault.New(fault.Usage, "--jobs %d: give 1 or more", c.Jobs).Remedy("omit --jobs to use all cores")
 	}
 	for _, url := range [][2]string{{"webhook", c.Webhook}, {"ping", c.Ping}} {
-		if err := notify.CheckURL(url[1]); c.Given[url[0]] && err != nil {
+		if err := notify.CheckURL(url[1]); c.Given[url[0]] && err != nil && !c.Use.Has(site.Configures) {
 			return fault.New(fault.Usage, "%s: --%s", c.Command, url[0]).Because(err)
 		}
 	}

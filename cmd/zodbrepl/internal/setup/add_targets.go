@@ -77,15 +77,15 @@ func (s *setup) newTarget(ctx context.Context, db *initDatabase, target site.Add
 		if target.Dir != "" && !isUnused(target.Dir, db.owner) {
 			return "", errors.New("it may have earlier backups, which prune-targets would remove")
 		} else if target.Dir == "" {
-			if c, err := catalogOfTarget(ctx, keyed); err != nil {
-				return "", fmt.Errorf("prune-targets is on, and it may have earlier backups: %w", err)
-			} else if len(c.Stored) > 0 {
+			if found := s.copies.survey(ctx, db, keyed); found.err != nil {
+				return "", fmt.Errorf("prune-targets is on, and it may have earlier backups: %w", found.err)
+			} else if found.HasBackups {
 				return "", errors.New("it has earlier backups, which prune-targets would remove")
 			}
 		}
 	}
 	if app.First(st, "patches") == "" {
-		target = s.withPatches(ctx, target, keyed)
+		target = s.withPatches(ctx, db, target, keyed)
 	}
 	return target.String(), nil
 }

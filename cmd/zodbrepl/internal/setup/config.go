@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -90,7 +89,7 @@ func (s *setup) planConfig(ctx context.Context) (c configChange, err error) {
 	}
 	if len(file.Storages) == 0 {
 		s.optInToPatches(ctx)
-		if c.text, file, err = s.addition(c.old); err != nil {
+		if c.text, file, err = s.addition(ctx, c.old); err != nil {
 			return c, fault.New(fault.Usage, "cannot add the databases to %s", s.Config).Because(err).
 				Remedy("give a new file with -o, or write the configuration yourself")
 		}
@@ -111,22 +110,13 @@ func (s *setup) planConfig(ctx context.Context) (c configChange, err error) {
 		db.configuredKey = cmp.Or(db.Key, app.First(file.Storages[i], "key"))
 		configured := site.Of(file.Storages[i]) // its URLs may have got keys since init wrote them
 		db.targets, db.Targets, db.From = configured.Targets, site.Texts(configured.Targets), configured.From.String()
-		db.from = configured.From
+		db.from, db.settings = configured.From, file.Storages[i]
 	}
 	return c, nil
 }
 
-// configTarget returns the file that is written: a symbolic link to it stays.
-func (s *setup) configTarget() string {
-	if fi, err := os.Lstat(s.Config); err == nil && fi.Mode()&fs.ModeSymlink != 0 {
-		target, _ := filepath.EvalSymlinks(s.Config)
-		return target
-	}
-	return s.Config
-}
-
 // addition returns a file without databases with those of the site appended, also as every command will read it.
-func (s *setup) addition(old []byte) (text []byte, file config.File, err error) {
+func (s *setup) addition(ctx context.Context, old []byte) (text []byte, file config.File, err error) {
 	if s.configTarget() == "" {
 		return nil, file, errors.New("it is a symbolic link to nothing")
 	}
@@ -143,57 +133,9 @@ func (s *setup) addition(old []byte) (text []byte, file config.File, err error) 
 		return cmp.Or(app.ExpandFile(file), app.CheckValues(file), s.compareWith(file))
 	}
 	if err = parse(""); err == nil {
-		err = parse(s.policyText(file.Storages[0]))
+		err = parse(s.policy.policyText(ctx, file.Storages[0]))
 	}
 	return text, file, err
-}
-
-// policyText returns the settings for monitoring, full backups and retention that a database does not inherit.
-func (s *setup) policyText(has config.Storage) (text string) {
-	if app.First(has, "max-audit-age") == "" {
-		text += "# check warns if the backups have not audited a copy for so long.\nmax-audit-age: 3d\n"
-	}
-	if app.First(has, "max-copy-verify-age") == "" {
-		text += "# check warns if verify has not read from a copy for so long.\nmax-copy-verify-age: 30d\n"
-	}
-	if app.First(has, "full-every") == "" {
-		text += "# A full backup begins a new chain, so that old chains can be removed.\nfull-every: 30d\n"
-	}
-	if !app.Keeps(has) {
-		text += "# Keep each transaction of two weeks, and a recovery point of each of twelve months.\n" +
-			"keep-within: 14d\nkeep-monthly: 12\n"
-	}
-	if app.First(has, "prune") != "" || app.First(has, "prune-targets") != "" {
-		return text + "\n"
-	}
-	used := s.usedPlace()
-	if used != "" {
-		s.warn("%s may have earlier backups, so prune is off; review the retention in %s, then turn it on",
-			used, s.Config)
-	}
-	isRemote := s.hasTarget(func(a site.Address) bool { return a.Dir == "" })
-	if isRemote && used == "" {
-		s.warn("a target on another host may have earlier backups, so prune-targets is off; review the retention in "+
-			"%s, then turn it on, or prune on that host", s.Config)
-	}
-	return text + fmt.Sprintf("# Once a day, backup removes what is not to be kept, also from the targets.\n"+
-		"prune: %t\nprune-targets: %t\n\n", used == "", used == "" && !isRemote)
-}
-
-// usedPlace returns a directory with files that a retention which nobody has chosen must not remove; "" if none.
-func (s *setup) usedPlace() string {
-	for _, db := range s.Databases {
-		places := []string{db.Repository}
-		if db.isMaster { // a standby expects the master's backups there
-			places = append(places, db.localTargets()...)
-		}
-		for _, dir := range places {
-			if !isUnused(dir, db.owner) {
-				return dir
-			}
-		}
-	}
-	return ""
 }
 
 func (s *setup) storagesText() string {

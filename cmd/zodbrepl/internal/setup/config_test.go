@@ -29,10 +29,10 @@ func TestInitWritesAnyPathOrRefusesIt(t *testing.T) {
 
 	for path, works := range map[string]bool{"/a, /b": true, "/a: [b] #c": true, "/\n\t\x1b\\\"'": true,
 		"/é\u2028\u0085\ufeff😀 ": true, "/latin\xe9": false, "/${PATH}": false} {
-		s := setup{}
+		s := newSetup(&host{options: &options{}})
 		s.Config, s.SiteConfig = t.TempDir()+"/z.yaml", path
 		s.Databases = []*initDatabase{{Name: "null", Data: path, Repository: path, Targets: []string{path}}}
-		_, file, err := s.addition([]byte("nice: idle"))
+		_, file, err := s.addition(t.Context(), []byte("nice: idle"))
 		if require.Equal(t, works, err == nil, "%q: %v", path, err); works {
 			require.Equal(t, []string{path}, file.Storages[0].Settings["targets"].Values)
 		}

@@ -3,9 +3,7 @@ package setup
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -15,7 +13,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/zodb/zconfig"
-	"zodbrepl/restore/node"
 )
 
 const (
@@ -80,22 +77,11 @@ func (s *setup) addDatabase(ctx context.Context, name string, st zconfig.Storage
 	for _, wrapper := range st.Wrappers {
 		s.warn("%s is inside <%s>: data or keys that this keeps elsewhere are NOT backed up", name, wrapper)
 	}
-	fi, err := os.Stat(db.Data)
-	exists := err == nil
-	if errors.Is(err, fs.ErrNotExist) {
-		s.warn("%s does not exist yet, as on a new standby; if this host is the master, start the server, and run "+
-			"init again", db.Data)
-		fi, err = os.Stat(filepath.Dir(db.Data))
+	if err := db.readNode(st.Data.At.Errorf("path %s", db.Data)); err != nil {
+		return err
 	}
-	if err != nil {
-		return st.Data.At.Errorf("path %s", db.Data).Because(err).
-			Remedy("run init on the host or in the container of the server, as its user or as root\n" +
-				"on a new standby, create the directory of Data.fs for that user")
-	}
-	state, _, err := node.ReadState(db.Data)
-	db.owner, db.isMaster = app.OwnerOf(fi), exists && state.Role != node.Standby
 	s.Databases = append(s.Databases, db)
-	return err
+	return nil
 }
 
 // serverPath returns the clean path that the server uses. ZODB resolves ".." both with and without regard to symbolic

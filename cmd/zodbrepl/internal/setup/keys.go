@@ -1,29 +1,338 @@
 package setup
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/transport/encrypted"
 )
 
-// adviseOnKeys adds the warnings of init about targets that get no key, or that may not accept theirs.
-func (s *setup) adviseOnKeys(hasFailed bool) {
-	for _, db := range s.Databases {
-		key := db.configuredKey
-		for _, a := range db.targets {
-			switch {
-			case a.DecidesKey():
-			case key == "" && keyinput.HasStrayKey(a.String()):
-				s.warn("%s will not be encrypted: %s; write ?key=FILE after the name, in targets and from of %s",
-					a.Name, keyinput.StrayReason, s.Config)
-			case key == "" && app.WhyKeyIsMissed(a) != "":
-				s.warn("%s will not be encrypted; to encrypt only this target, run zodbrepl keygen, and before the "+
-					"first backup write it in %s as %q; for plain text, write key=none there", a.Name, s.Config,
-					a.WithKeyFirst("/etc/zodbrepl/writer.key"))
-			case site.IsKey(key) && hasFailed:
-				s.warn("the key is for every target; if %s has unencrypted backups and is to stay so, write it "+
-					"in %s as %q", a.Name, s.Config, a.WithKeyFirst(site.NoKey))
+// heldKey is a key that init has read.
+type heldKey struct {
+	*encrypted.Key
+	path string
+	file fs.FileInfo // nil: it was typed, or the pipe is gone
+	text []byte
+}
+
+func readKey(path string) (*heldKey, error) {
+	keyinput.Receive(path)
+	key, err := encrypted.ReadKey(path)
+	if err != nil {
+		return nil, err
+	}
+	text, isPipe, err := keyinput.FromPipe(path)
+	if !isPipe {
+		text, err = durable.ReadFile(path, keyinput.MaxKey)
+	}
+	file, _ := os.Stat(path)
+	return &heldKey{key, path, file, text}, err
+}
+
+// readKeyIfPresent returns nil if there is no such file.
+func readKeyIfPresent(path string) (*heldKey, error) {
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return readKey(path)
+}
+
+func (k *heldKey) isFile(other *heldKey) bool {
+	return k.file != nil && other.file != nil && os.SameFile(k.file, other.file)
+}
+
+// keyring knows which key the targets have, and keeps the one that the service needs in a private directory.
+type keyring struct {
+	*host
+	dir        string
+	typed      *heldKey // that of --key
+	configured *heldKey // that which the configuration names
+	opening    *heldKey // with which init reads the targets; nil: none exists, or each child finds it
+	areNew     bool     // they are to be generated
+}
+
+func (k *keyring) path(name string) string { return filepath.Join(k.dir, name) }
+
+// isFor reports whether the opening key is that of a target.
+func (k *keyring) isFor(db *initDatabase, target site.Address) bool {
+	if k.configured == nil {
+		return !target.DecidesKey()
+	}
+	own := target.WithKey(db.configuredKey).Key
+	if own == "" || own == k.configured.path {
+		return own != ""
+	}
+	key, err := encrypted.ReadKey(own)
+	return err == nil && key.ID() == k.opening.ID()
+}
+
+// planKeys reads the keys, and refuses one that is not this host's.
+func (k *keyring) planKeys() (err error) {
+	k.dir = filepath.Join(filepath.Dir(k.Config), "keys")
+	if _, inherited := (app.Setting{Name: "key"}).InEnvironment(); k.Key == "" && !k.isConfigured {
+		k.Key = cmp.Or(inherited...)
+	}
+	if site.IsKey(k.Key) {
+		if k.typed, err = readKey(site.Absolute(k.Key)); err != nil {
+			return err
+		}
+	}
+
+	switch isWanted := k.encrypt || k.typed != nil; {
+	case k.encrypt && k.Key == site.NoKey:
+		return fault.New(fault.Usage, "init: --encrypt and --key none exclude each other")
+	case isWanted && len(k.Databases[0].copies()) == 0:
+		return fault.New(fault.Usage, "init: a key needs --target: the master's own repository is never encrypted")
+	case k.isConfigured:
+		return k.planConfiguredKeys()
+	case !isWanted:
+		return nil
+	}
+
+	kept, err := k.kept()
+	if err != nil {
+		return err
+	}
+	k.opening = cmp.Or(k.typed, kept)
+	k.areNew = k.opening == nil
+	return refuseOtherKey(k.typed, kept)
+}
+
+// kept returns the stronger one of the keys in the directory, nil if there is none.
+func (k *keyring) kept() (*heldKey, error) {
+	recovery, err := readKeyIfPresent(k.path(encrypted.RecoveryFile))
+	if err != nil {
+		return nil, err
+	}
+	writer, err := readKeyIfPresent(k.path(encrypted.WriterFile))
+	if err != nil {
+		return nil, err
+	}
+	return cmp.Or(recovery, writer), refuseOtherKey(recovery, writer)
+}
+
+func refuseOtherKey(key, has *heldKey) error {
+	if key == nil || has == nil || key.ID() == has.ID() {
+		return nil
+	}
+	return fault.New(fault.Usage, "init: %s has the id %s, but %s has the id %s", key.path, key.ID(), has.path,
+		has.ID()).Remedy("give the key that belongs to this site\n"+
+		"if no backup is encrypted with %s, move that file away", has.path)
+}
+
+// planConfiguredKeys is planKeys for a host that is set up.
+func (k *keyring) planConfiguredKeys() (err error) {
+	path := k.configuredKeyPath()
+	if path == "" {
+		if k.encrypt || k.typed != nil {
+			return fault.New(fault.Usage, "init: the targets in %s are not encrypted", k.Config).
+				Remedy("to encrypt, add a new, empty target with --target and --encrypt")
+		}
+		return nil
+	}
+
+	if k.typed == nil {
+		k.configured, err = readKey(path)
+	} else {
+		k.configured, err = readKeyIfPresent(path)
+	}
+	if err != nil {
+		return err
+	}
+	if err := refuseOtherKey(k.typed, k.configured); err != nil {
+		return err
+	}
+	k.opening = k.typed
+	if k.typed == nil || !k.movesKey() {
+		return nil
+	}
+	kept, err := k.kept()
+	return cmp.Or(err, refuseOtherKey(k.typed, kept))
+}
+
+// configuredKeyPath returns the key of the first encrypted target, "" if there is none.
+func (k *keyring) configuredKeyPath() string {
+	for _, db := range k.Databases {
+		for _, target := range db.copies() {
+			if path := target.WithKey(db.configuredKey).Key; path != "" {
+				return path
 			}
 		}
 	}
+	return ""
+}
+
+// movesKey reports whether the setting key is to name a file that init writes for the service: if it has none yet, if
+// it names the file that the person has given, or if that is the wrong one of the two keys for the role.
+func (k *keyring) movesKey() bool {
+	if !k.isConfigured {
+		return k.areNew || k.opening != nil
+	}
+	if k.typed == nil || !slices.ContainsFunc(k.Databases, k.hasKeySetting) {
+		return false
+	}
+	return k.configured == nil || k.configured.isFile(k.typed) || k.configured.CanRecover() != k.hasStandby() ||
+		filepath.Dir(k.configured.path) == k.dir
+}
+
+// hasKeySetting reports whether a database has the configured key in its setting key, and not only in a URL.
+func (k *keyring) hasKeySetting(db *initDatabase) bool {
+	return db.configuredKey == k.configuredKeyPath()
+}
+
+// serviceKey returns the path of the key that the service needs in its role.
+func (k *keyring) serviceKey() string {
+	if k.hasStandby() {
+		return k.path(encrypted.RecoveryFile)
+	}
+	return k.path(encrypted.WriterFile)
+}
+
+// assignKeys gives the new databases their key, once their role is known.
+func (k *keyring) assignKeys() error {
+	needsRecovery := k.restore || k.hasStandby()
+	if needsRecovery && (k.areNew || k.movesKey() && !k.opening.CanRecover()) {
+		return fault.New(fault.Usage, "init: this host must decrypt the backups").
+			Remedy("give their recovery.key with --key")
+	}
+	if k.isConfigured {
+		return nil
+	}
+	for _, db := range k.Databases {
+		if db.Key = k.Key; k.movesKey() {
+			db.Key = k.serviceKey()
+		}
+	}
+	return nil
+}
+
+func (k *keyring) keyChanges() (changes []config.Change) {
+	if !k.isConfigured || !k.movesKey() {
+		return nil
+	}
+	for _, db := range k.Databases {
+		change := config.Change{Name: "key", Value: k.serviceKey()}
+		if db.settings.Settings["key"].Own {
+			change.Storage = db.Name
+		}
+		if k.hasKeySetting(db) && db.configuredKey != change.Value && !slices.Contains(changes, change) {
+			changes = append(changes, change)
+		}
+	}
+	return changes
+}
+
+// keepKeys writes the key of the service, for its user alone. New keys are durable before anything is encrypted with
+// them. After a crash, the next run derives a missing writer.key from recovery.key.
+func (k *keyring) keepKeys(ctx context.Context) error {
+	if !k.movesKey() {
+		return nil
+	}
+	owner := k.Databases[0].owner.File
+	recovery, writer := k.path(encrypted.RecoveryFile), k.path(encrypted.WriterFile)
+	if err := k.makeKeyDirectory(ctx, owner); err != nil {
+		return fault.Unwritable(k.dir, err, "run init again")
+	}
+
+	var err error
+	switch {
+	case k.areNew:
+		_, err = encrypted.Generate(k.dir)
+		k.Written = append(k.Written, recovery, writer)
+	case app.IsPresent(k.serviceKey()):
+	case k.hasStandby():
+		err = durable.WriteSecret(recovery, k.opening.text, owner)
+		k.wrote(recovery)
+	default:
+		err = k.opening.DeriveWriter(k.dir)
+		k.wrote(writer)
+	}
+	if err != nil {
+		return err
+	}
+	crashpoint.At(ctx, "init: keys written")
+
+	for _, path := range []string{writer, recovery} {
+		key, err := readKeyIfPresent(path)
+		if key != nil && app.UIDOf(key.file) != app.UIDOf(owner) {
+			err = durable.WriteSecret(path, key.text, owner)
+		}
+		if err != nil {
+			return err
+		}
+		if k.areNew && key != nil {
+			k.opening = key
+		}
+	}
+	return nil
+}
+
+// makeKeyDirectory creates the directory of the keys, or opens one to the service that root has made for himself.
+func (k *keyring) makeKeyDirectory(ctx context.Context, owner fs.FileInfo) error {
+	setRights := func(d *os.File) error { return durable.SetRights(d, owner, 0o700) }
+	if err := k.makeDirAll(ctx, k.dir, setRights); err != nil {
+		return err
+	}
+	d, err := durable.OpenDir(k.dir)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	fi, err := d.Stat()
+	if err != nil || app.UIDOf(fi) != 0 || fi.Mode()&0o011 != 0 {
+		return err
+	}
+	return setRights(d)
+}
+
+// rereadKey reads the key that the configuration names once that is written.
+func (k *keyring) rereadKey() (err error) {
+	k.areNew = false
+	path := k.configuredKeyPath()
+	if k.movesKey() && app.IsPresent(k.serviceKey()) {
+		path = k.serviceKey()
+	}
+	if path != "" {
+		k.configured, err = readKey(path)
+	}
+	return err
+}
+
+// decrypting returns the key with which init can decrypt the targets, nil if it has none.
+func (k *keyring) decrypting() *heldKey {
+	for _, key := range []*heldKey{k.opening, k.configured, k.leftRecoveryKey()} {
+		if key != nil && key.CanRecover() {
+			return key
+		}
+	}
+	return nil
+}
+
+// leftRecoveryKey returns the recovery.key beside the configured key, nil if there is none of this site.
+func (k *keyring) leftRecoveryKey() *heldKey {
+	path := k.configuredKeyPath()
+	if path == "" {
+		return nil
+	}
+	has, err := encrypted.ReadKey(path)
+	if err != nil {
+		return nil
+	}
+	left, err := readKeyIfPresent(recoveryKeyBeside(path))
+	if err != nil || left == nil || !left.CanRecover() || left.ID() != has.ID() {
+		return nil
+	}
+	return left
 }

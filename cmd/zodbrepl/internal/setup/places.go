@@ -30,7 +30,7 @@ import (
 func (s *setup) choosePlaces(ctx context.Context) (err error) {
 	if dir := s.configuredRepository(); dir != "" && !s.Given["repository"] && len(s.targets) > 0 {
 		err = s.setRepository(dir)
-	} else if s.dialog != nil && !s.Given["repository"] {
+	} else if s.dialog != nil && !s.Given["repository"] && !s.isGuided() {
 		err = s.dialog.ask(ctx, "In which directory are the backups kept? ["+defaultRepository+"]", s.setRepository)
 	} else {
 		err = s.setRepository(s.Repository)
@@ -57,7 +57,7 @@ func (s *setup) choosePlaces(ctx context.Context) (err error) {
 		db.targets = site.ParseAll(db.Targets)
 		db.From = sharedTarget(db.targets)
 	}
-	return cmp.Or(err, s.chooseKey())
+	return err
 }
 
 // sharedTarget returns the target that a standby can follow under the same name: a directory, or else a bucket.
@@ -73,11 +73,6 @@ func sharedTarget(targets []site.Address) (bucket string) {
 		}
 	}
 	return bucket
-}
-
-// hasTarget reports whether the databases have such a target. They all have the same kinds.
-func (s *setup) hasTarget(is func(site.Address) bool) bool {
-	return slices.ContainsFunc(s.Databases[0].targets, is)
 }
 
 // localTargets returns the directories of the targets on this host.
@@ -328,19 +323,19 @@ func (s *setup) makeInTarget(ctx context.Context, dir string, owner app.Owner) e
 func forEveryone(d *os.File) error { return d.Chmod(0o755) }
 
 // makeDirAll creates a directory if it is missing, and those above it.
-func (s *setup) makeDirAll(ctx context.Context, dir string, setRights func(*os.File) error) error {
+func (h *host) makeDirAll(ctx context.Context, dir string, setRights func(*os.File) error) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := s.makeDirAll(ctx, filepath.Dir(dir), forEveryone); err != nil {
+	if err := h.makeDirAll(ctx, filepath.Dir(dir), forEveryone); err != nil {
 		return err
 	}
-	return s.makeDir(ctx, dir, setRights)
+	return h.makeDir(ctx, dir, setRights)
 }
 
 // makeDir creates a directory that has its rights when it appears. A crash leaves at most an empty temporary directory
 // beside it, which the next run removes.
-func (s *setup) makeDir(ctx context.Context, dir string, setRights func(*os.File) error) error {
+func (h *host) makeDir(ctx context.Context, dir string, setRights func(*os.File) error) error {
 	parent, err := durable.OpenDir(filepath.Dir(dir))
 	if err != nil {
 		return err
@@ -360,7 +355,7 @@ func (s *setup) makeDir(ctx context.Context, dir string, setRights func(*os.File
 	if err := durable.Rename(filepath.Join(filepath.Dir(dir), tmp), dir); err != nil {
 		return err
 	}
-	s.Written = append(s.Written, dir)
+	h.Written = append(h.Written, dir)
 	crashpoint.At(ctx, "init: directory renamed")
 	return durable.SyncDir(dir)
 }

@@ -5,13 +5,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
-	"os/user"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 
+	"zodbrepl/cmd/zodbrepl/internal/setup/worker"
+	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 )
 
@@ -28,25 +26,34 @@ func (s *setup) preflight(ctx context.Context) error {
 			db.Findings = []monitor.Finding{{Level: db.Level, Text: "the preflight did not run: " + err.Error(),
 				Next: "make sure that the user " + db.Account + " may run zodbrepl and read the configuration"}}
 		}
+		if db.takeOver && s.restore { // that is the next step
+			db.dropFirstFinding()
+		}
 		s.Level = monitor.Worst(s.Level, db.Level)
 	}
 	return ctx.Err()
 }
 
+// preflightFailure returns an error if the preflight has found more than warnings.
+func (s *setup) preflightFailure() error {
+	if s.Level <= monitor.Warning {
+		return nil
+	}
+	return fault.New(nil, "init: the preflight is %s", s.Level).
+		Remedy("correct the problems of the preflight, then run init again\nif a setting is wrong, edit %s", s.Config)
+}
+
+// account returns the user of the database, with the variables that its unit has.
+func (db *initDatabase) account() worker.Account {
+	return worker.Account{Owner: &db.owner, Env: db.earlier.Env}
+}
+
 // preflight starts a process, because only a process of the owner shows what the owner may do: with the
 // configuration, the directories and the SSH keys.
 func (db *initDatabase) preflight(ctx context.Context, config string) error {
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", "check", "--preflight", "--json", "--config", config,
+	db.Account, db.Findings, db.takeOver = db.account().Name(), nil, false
+	out, err := db.account().Output(ctx, nil, nil, "check", "--preflight", "--json", "--config", config,
 		"--storage", db.Name)
-	cmd.Args[0], db.Account = "zodbrepl", strconv.Itoa(os.Geteuid())
-	if db.owner.IsImpersonated() {
-		// A session of its own keeps that account away from root's terminal.
-		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: db.owner.Credential(), Setsid: true}
-		cmd.Dir, cmd.Env, db.Account = "/", db.owner.Environment(), db.owner.Name
-	} else if u, err := user.LookupId(db.Account); err == nil {
-		db.Account = u.Username
-	}
-	out, err := cmd.Output()
 	if len(out) == 0 && err != nil {
 		return err
 	}
@@ -70,6 +77,13 @@ func (db *initDatabase) preflight(ctx context.Context, config string) error {
 		db.Level, db.Findings[0].Level = monitor.Warning, monitor.Warning
 	}
 	return nil
+}
+
+func (db *initDatabase) dropFirstFinding() {
+	db.Level, db.Findings = monitor.OK, db.Findings[1:]
+	for _, f := range db.Findings {
+		db.Level = monitor.Worst(db.Level, f.Level)
+	}
 }
 
 func levelNamed(name string) monitor.Level {

@@ -3,8 +3,6 @@ package setup
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,11 +10,13 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/config"
+	"zodbrepl/cmd/zodbrepl/internal/setup/units"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
@@ -29,17 +29,36 @@ func Command() *app.Command {
 		Usage:     "set up this host from the site's zeo.conf or zope.conf",
 		Arguments: []string{"[ZEO.CONF|ZOPE.CONF]"},
 		Text: `Writes a configuration for each FileStorage of the site, creates the
-repository, runs check --preflight, and prints the next commands for this
-host and for the standby. Without a file, it looks where buildout,
-cookieplone and Plone's images put one. At a terminal it asks for what is
-missing. As root, it prepares and tests the host for the owner of Data.fs.
+repository, and runs check --preflight. Without a file, it looks where
+buildout, cookieplone and Plone's images put one. At a terminal it asks for
+what is missing. As root, it prepares and tests the host for the owner of
+Data.fs. If a target has backups, the retention is that of their site.
 
-It overwrites nothing: it appends to a configuration without databases, adds
-each new --target to one with the same databases, and refuses one with other
-databases. If the preflight is CRITICAL or UNKNOWN, it exits with code 1;
-correct the problem, and run it again.`,
-		Example: "zodbrepl init etc/zeo.conf -r /var/backups/zodb --target /mnt/zodb",
-		Usual:   "repository target output",
+With --start it also stores the bucket's access key, which it takes from the
+AWS variables or asks for, records the time zone, and starts the service in
+place of the units that did its jobs. It waits for the first backup, which
+continues after Ctrl-C, and recovers from each target on trial. Without
+systemd, and without --start, it prints the commands to run.
+
+--encrypt leaves recovery.key in the directory keys beside the configuration.
+Store a copy elsewhere. Given that copy with --key, init compares the two,
+and removes its own from a master.
+
+On a host that is set up, --mail and --ping change only those settings.
+
+It appends to a configuration without databases, adds each new --target to
+one with the same databases, and refuses one with other databases. If the
+preflight is CRITICAL or UNKNOWN, it exits with code 1. After any failure,
+correct the problem, and run the same command again.`,
+		Example: "zodbrepl init --target s3://acme-backup/plone --encrypt --start",
+		Codes:   []int{3, 4, 75},
+		Usual:   "target encrypt key standby restore start mail ping",
+		Unused: []app.Unused{
+			{Options: "old-master-off", Why: "requires --restore",
+				When: func(v *app.Values) bool { return !v.IsOn("restore") }},
+			{Options: "standby", Why: "cannot be used with --restore, which makes this host the master",
+				When: func(v *app.Values) bool { return v.IsOn("restore") }},
+		},
 		Use:     site.Configures,
 		Options: func() app.Options { return &options{} },
 		Run:     app.Each(runInit),
@@ -50,7 +69,17 @@ type options struct {
 	app.Common
 	targets []string
 	output  string
+	mail    string
+	ping    string // not Common.Ping, to which init would report its own run
+
+	start, encrypt   bool
+	standby, restore bool
+	isOldMasterOff   bool
 }
+
+// isGuided reports whether init takes the decisions that it otherwise leaves to the operator: on keys, pruning and the
+// role. Without these options it writes what scripts of earlier releases expect.
+func (o *options) isGuided() bool { return o.start || o.encrypt || o.standby || o.restore }
 
 func (o *options) Flags() []cli.Flag {
 	return []cli.Flag{
@@ -60,6 +89,14 @@ func (o *options) Flags() []cli.Flag {
 			transport.RemoteForms()),
 		app.TextFlag(&o.output, "output o", "", "write the configuration to `FILE`; by default $ZODBREPL_CONFIG, or "+
 			app.DefaultConfig),
+		app.BoolFlag(&o.start, "start", "start the service, and test its first backup"),
+		app.BoolFlag(&o.encrypt, "encrypt", "create the keys, and encrypt the targets"),
+		app.BoolFlag(&o.standby, "standby", "make this new host a standby of the target"),
+		app.BoolFlag(&o.restore, "restore", "recover a lost site, and become its master"),
+		app.BoolFlag(&o.isOldMasterOff, "old-master-off",
+			"with --restore: you have switched the old master off, so do not wait for the target to show that"),
+		app.TextFlag(&o.mail, "mail", "", "mail each problem to `ADDRESS`, and send a test"),
+		app.TextFlag(&o.ping, "ping", "", "report to the dead man's switch at `URL`"),
 		o.KeyFlag(), o.JSONFlag(),
 	}
 }
@@ -74,6 +111,7 @@ type Result struct {
 	Level      monitor.Level   `json:"level"`
 	Here       []initStep      `json:"steps_here"`
 	OnStandby  []initStep      `json:"steps_on_standby"`
+	Done       []string        `json:"steps_done,omitempty"`
 }
 
 // initDatabase is a FileStorage of the site, with its settings and the result of its preflight.
@@ -92,129 +130,129 @@ type initDatabase struct {
 	targets  []site.Address // Targets, parsed
 	owner    app.Owner
 	from     site.Address // as configured
+	role     node.Role    // in its state file; "": it has none
 	isMaster bool         // there is a Data.fs, and it is no standby's
 	takeOver bool         // its first backup needs --adopt
 
-	configuredKey string // Key, or the one that the file has for all databases
+	configuredKey string         // Key, or the one that the file has for all databases
+	settings      config.Storage // in the configuration, once that has the database
+	earlier       units.Earlier  // what a unit that runs already was given
 }
 
-// setup is a run of init.
+// setup is a run of init. It writes the configuration, and leaves each other job to one of its parts.
 type setup struct {
-	*options
-	Result
-	dialog    *dialog     // nil: nobody can be asked
+	*host
 	serverDir string      // the working directory of the server; "": no path has needed it
-	retention string      // the policy by which backups prune; "": they do not
-	patches   string      // the notice that this run has opted in to patches
 	added     standbyKeys // zero unless the targets add to an existing configuration
 
 	addresses      map[string]site.Address // of targets, parsed
 	isKeyInherited bool                    // key is from the environment
+
+	keys      *keyring
+	copies    *surveyor
+	policy    policyChooser
+	roles     roles
+	alerts    alerts
+	restorer  restorer
+	starter   *starter
+	firstCopy firstCopy
 }
 
-func (s *setup) warn(format string, args ...any) {
-	s.Warnings = append(s.Warnings, fmt.Sprintf(format, args...))
+func newSetup(h *host) *setup {
+	keys := &keyring{host: h}
+	copies := &surveyor{host: h, keys: keys, surveys: map[string]survey{}}
+	return &setup{host: h, addresses: map[string]site.Address{}, keys: keys, copies: copies,
+		policy: policyChooser{copies}, roles: roles{copies}, alerts: alerts{h}, restorer: restorer{copies},
+		starter: &starter{host: h}, firstCopy: firstCopy{copies}}
 }
 
-// runInit refuses what it can before it writes. Then it creates the directories, and the configuration last. Each
-// appears complete or not at all, and the next run continues after a crash.
+// Systemd is the service manager that init works with. Tests replace it.
+var Systemd = units.OfHost()
+
 func runInit(ctx context.Context, o *options, out *ui.Console) error {
-	s := &setup{options: o, dialog: newDialog(out), addresses: map[string]site.Address{}}
-	change, err := s.plan(ctx)
-	if err == nil {
-		err = s.makeDirectories(ctx)
-	}
-	if err == nil {
-		err = s.writeConfig(ctx, change)
-	}
-	if err == nil {
-		err = s.preflight(ctx)
-	}
-	if err == nil {
-		s.adviseOnKeys(s.Level > monitor.Warning)
-		s.addSteps(hasUnits())
-		err = out.Report(s.Result, s.print)
-	}
-	if err == nil && s.Level > monitor.Warning {
-		err = fault.New(nil, "init: the preflight is %s", s.Level).
-			Remedy("correct the problems of the preflight, then run init again\nif a setting is wrong, edit %s",
-				s.Config)
-	}
-	if err == nil {
+	s := newSetup(&host{options: o, out: out, dialog: newDialog(out)})
+	err := s.run(ctx)
+	switch {
+	case err == nil:
 		return nil
-	}
-	if len(s.Written) == 0 {
+	case s.shown.isSetup: // the result has the files that were written
+		return app.Keeping(err, "no backup was removed")
+	case len(s.Written) == 0:
 		return app.Keeping(err, "nothing was written")
+	case s.restore:
+		return fault.New(nil, "").Because(err).
+			Keeping("no backup was removed; init wrote %s", strings.Join(s.Written, ", "))
 	}
 	return fault.New(nil, "").Because(err).
 		Keeping("Data.fs is unchanged; init wrote %s", strings.Join(s.Written, ", "))
 }
 
-// plan determines the databases and the new configuration, and writes nothing.
-func (s *setup) plan(ctx context.Context) (change configChange, err error) {
-	if s.Config, err = filepath.Abs(cmp.Or(s.output, os.Getenv("ZODBREPL_CONFIG"), app.DefaultConfig)); err != nil {
-		return change, err
-	}
-	site, err := s.findSite(ctx)
+func (s *setup) run(ctx context.Context) (err error) {
+	s.Config, err = filepath.Abs(cmp.Or(s.output, os.Getenv("ZODBREPL_CONFIG"), app.DefaultConfig))
 	if err != nil {
-		return change, err
+		return err
 	}
-	if err := s.addDatabases(ctx, site); err != nil {
-		return change, err
+	if err := s.alerts.checkAlerts(); err != nil {
+		return err
 	}
-	if err := s.choosePlaces(ctx); err != nil {
-		return change, err
+
+	namesSite := len(s.Arguments) > 0 || len(s.targets) > 0 || s.Given["repository"]
+	switch {
+	case s.isGuided():
+		return s.runGuided(ctx)
+	case !namesSite && (s.hasAlerts() || site.IsKey(s.Key) && s.hasConfiguration()):
+		return s.runAdjustment(ctx)
 	}
-	for _, db := range s.Databases {
-		if db.From == "" && !app.IsPresent(db.Data) {
-			return change, fault.New(nil, "%s does not exist, and no target is a directory to follow", db.Data).
-				Remedy("if this host is the master, start the server, and run init again\n" +
-					"if it is a standby, give the directory that receives the backups with --target")
-		}
-	}
-	return s.planConfig(ctx)
+	return s.runPlain(ctx)
 }
 
-func (s *setup) print(w io.Writer) {
-	line := func(label, text string) {
-		if text != "" {
-			plain.Fprintf(w, "%-11s %s\n", label, text)
-		}
+// runPlain refuses what it can before it writes. Then it creates the directories, and the configuration last. Each
+// appears complete or not at all, and the next run continues after a crash.
+func (s *setup) runPlain(ctx context.Context) error {
+	if err := s.planDatabases(ctx); err != nil {
+		return err
 	}
-	line("read", s.SiteConfig)
-	for _, path := range s.Written {
-		line("wrote", path)
+	if err := s.chooseKey(); err != nil {
+		return err
 	}
-	if n := len(s.Written); n == 0 || s.Written[n-1] != s.Config {
-		line("unchanged", s.Config)
+	if err := s.roles.adviseOnMissingData(ctx); err != nil {
+		return err
 	}
-	line("retention", s.retention)
-	line("patches", s.patches)
-	for _, warning := range s.Warnings {
-		line("warning", warning)
+	change, err := s.planConfig(ctx)
+	if err != nil {
+		return err
 	}
-	for _, db := range s.Databases {
-		fmt.Fprintln(w)
-		line("database", db.Name)
-		line("data", db.Data)
-		line("blobs", cmp.Or(db.Blobs, "none: the storage has no blob-dir"))
-		line("repository", db.Repository)
-		for _, target := range db.Targets {
-			line("target", target)
-		}
-		line("key", db.Key)
-		line("preflight", fmt.Sprintf("%s for the user %s", db.Level, db.Account))
-		for _, f := range db.Findings {
-			if f.Level != monitor.OK {
-				plain.Fprintf(w, "  %s - %s\n", f.Level, f.Text)
-				ui.PrintNext(w, "    ", f.Next)
-			}
-		}
+
+	if err := s.makeDirectories(ctx); err != nil {
+		return err
 	}
-	heading := "Next, on this host:"
-	if s.Level > monitor.Warning {
-		heading = "When the problems are corrected, on this host:"
+	if err := s.writeConfig(ctx, change); err != nil {
+		return err
 	}
-	printSteps(w, heading, s.Here)
-	printSteps(w, "On the standby:", s.OnStandby)
+	if err := s.alerts.setAlerts(ctx); err != nil {
+		return err
+	}
+	if err := s.preflight(ctx); err != nil {
+		return err
+	}
+
+	s.adviseOnKeys(s.Level > monitor.Warning)
+	s.roles.adviseOnOtherSite(ctx)
+	s.addSteps(Systemd.Has("zodbrepl-live@.service"))
+	if err := s.out.Report(s.Result, s.print); err != nil {
+		return err
+	}
+	return s.preflightFailure()
+}
+
+// planDatabases determines the databases of the site and their places, and writes nothing.
+func (s *setup) planDatabases(ctx context.Context) error {
+	site, err := s.findSite(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.addDatabases(ctx, site); err != nil {
+		return err
+	}
+	return s.choosePlaces(ctx)
 }

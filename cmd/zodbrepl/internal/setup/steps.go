@@ -1,8 +1,6 @@
 package setup
 
 import (
-	"cmp"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -32,15 +30,6 @@ func printSteps(w io.Writer, heading string, steps []initStep) {
 			plain.Fprintf(w, "  %s\n", command)
 		}
 	}
-}
-
-// hasUnits reports whether systemd runs this host, and has the units of zodbrepl.
-func hasUnits() bool {
-	return app.IsDirectory("/run/systemd/system") &&
-		slices.ContainsFunc([]string{"/etc", "/usr/local/lib", "/usr/lib", "/lib"}, func(dir string) bool {
-			_, err := os.Stat(dir + "/systemd/system/zodbrepl-live@.service")
-			return err == nil
-		})
 }
 
 // unitObstacle returns why the units would not work as they are installed, "" if they would.
@@ -151,22 +140,6 @@ func (s *setup) weeklyStep(units bool, purpose, command string) initStep {
 	step := s.serviceStep(false, purpose, "", command)
 	step.Instruction = purpose + ". Add to cron:"
 	return step
-}
-
-// commandOf returns a command line that reads the written configuration. Typed by root, it runs as the owner of db.
-func (s *setup) commandOf(db *initDatabase, words ...string) string {
-	if s.Config != app.DefaultConfig || cmp.Or(os.Getenv("ZODBREPL_CONFIG"), app.DefaultConfig) != app.DefaultConfig {
-		words = append(slices.Clip(words), "--config", s.Config)
-	}
-	switch o := db.owner; {
-	case !o.IsImpersonated():
-		return programLine(words)
-	case o.Account != nil:
-		return "runuser -u " + fault.Quote(o.Name) + " -- " + programLine(words)
-	default:
-		return fmt.Sprintf("setpriv --reuid %s --regid %d --clear-groups %s", o.Name, o.Credential().Gid,
-			programLine(words))
-	}
 }
 
 func recoveryKeyBeside(key string) string { return filepath.Join(filepath.Dir(key), "recovery.key") }

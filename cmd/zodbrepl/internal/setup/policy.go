@@ -1,0 +1,207 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/config"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/health/siterecord"
+	"zodbrepl/internal/sys/timezone"
+)
+
+// policyChooser decides the retention, the pruning and the time zone from what the targets have.
+type policyChooser struct{ *surveyor }
+
+// defaultRules are the retention of a new site.
+var defaultRules = []siterecord.Rule{{Name: "keep-within", Value: "14d"}, {Name: "keep-monthly", Value: "12"}}
+
+// sitePolicy is what the targets say about the retention.
+type sitePolicy struct {
+	isRecorded bool
+	rules      []siterecord.Rule // if isRecorded; none: the site keeps everything
+	timeZone   string
+
+	unknown  string // a target that has backups, or may have, whose retention is not known; "": none
+	unpruned string // a target that its master does not prune; "": none
+}
+
+// readPolicy returns the policy that the master has recorded in the followed target of each database.
+func (c policyChooser) readPolicy(ctx context.Context) (p sitePolicy) {
+	for _, db := range c.Databases {
+		for i, target := range db.copies() {
+			found := c.survey(ctx, db, target)
+			rules := siterecord.Rules(found.Site.Keep)
+			switch {
+			case found.isEmpty():
+				continue
+			case !found.Site.HasPolicy, i == 0 && p.isRecorded && !slices.Equal(rules, p.rules):
+				p.unknown = target.Name
+				continue
+			case i == 0:
+				p.isRecorded, p.rules, p.timeZone = true, rules, found.Site.TimeZone
+			}
+			if !found.Site.Prunes {
+				p.unpruned = target.Name
+			} else if !p.isRecorded {
+				p.unknown = target.Name
+			}
+		}
+	}
+	if p.unknown != "" && len(c.Databases) > 1 { // the rules of one database may be too short for another
+		p.isRecorded, p.rules = false, nil
+	}
+	return p
+}
+
+// policyText returns the settings for monitoring, full backups and retention that a database does not inherit.
+func (c policyChooser) policyText(ctx context.Context, has config.Storage) (text string) {
+	if app.First(has, "max-audit-age") == "" {
+		text += "# check warns if the backups have not audited a copy for so long.\nmax-audit-age: 3d\n"
+	}
+	if app.First(has, "max-copy-verify-age") == "" {
+		text += "# check warns if verify has not read from a copy for so long.\nmax-copy-verify-age: 30d\n"
+	}
+	if app.First(has, "full-every") == "" {
+		text += "# A full backup begins a new chain, so that old chains can be removed.\nfull-every: 30d\n"
+	}
+
+	var p sitePolicy
+	if c.isGuided() || !c.Databases[0].isMaster { // a master's plain init leaves a used target unpruned
+		p = c.readPolicy(ctx)
+	}
+	if c.isGuided() && app.First(has, "time-zone") == "" {
+		if zone := c.chooseTimeZone(p); zone != "" {
+			text += "# The zone of a time that has none, and of the status page.\ntime-zone: " + zone + "\n"
+		}
+	}
+
+	keeps := app.Keeps(has)
+	if !keeps {
+		rules := c.rulesText(p)
+		text, keeps = text+rules, rules != ""
+	}
+	if app.First(has, "prune") != "" || app.First(has, "prune-targets") != "" {
+		return text + "\n"
+	}
+	prunes, prunesTargets := c.choosePruning(p, has)
+	return text + fmt.Sprintf("# Once a day, backup removes what is not to be kept, also from the targets.\n"+
+		"prune: %t\nprune-targets: %t\n\n", keeps && prunes, keeps && prunesTargets)
+}
+
+// rulesText returns the retention of the site, or the default for a new one.
+func (c policyChooser) rulesText(p sitePolicy) string {
+	switch {
+	case p.isRecorded && len(p.rules) == 0, !p.isRecorded && p.unknown != "" && c.isGuided():
+		return ""
+	case p.isRecorded && !haveSameRules(p.rules, defaultRules):
+		return "# The retention of this site, as its master has recorded it in the target.\n" + textOfRules(p.rules)
+	}
+	return "# Keep each transaction of two weeks, and a recovery point of each of twelve months.\n" +
+		textOfRules(defaultRules)
+}
+
+func textOfRules(rules []siterecord.Rule) (text string) {
+	for _, rule := range rules {
+		text += rule.Name + ": " + rule.Value + "\n"
+	}
+	return text
+}
+
+func haveSameRules(a, b []siterecord.Rule) bool {
+	return len(a) == len(b) && !slices.ContainsFunc(a, func(r siterecord.Rule) bool { return !slices.Contains(b, r) })
+}
+
+func rulesOf(st config.Storage) (rules []siterecord.Rule) {
+	for name := range st.Settings {
+		if strings.HasPrefix(name, "keep-") {
+			rules = append(rules, siterecord.Rule{Name: name, Value: app.First(st, name)})
+		}
+	}
+	return rules
+}
+
+// choosePruning decides whether backups may prune the repository and the targets, and warns if not.
+func (c policyChooser) choosePruning(p sitePolicy, has config.Storage) (prunes, prunesTargets bool) {
+	const review = "review the retention in %s, then turn it on"
+	if used := c.usedPlace(); used != "" {
+		c.warn("%s may have earlier backups, so prune is off; "+review, used, c.Config)
+		return false, false
+	}
+
+	switch {
+	case !c.isGuided() && c.hasTarget(func(a site.Address) bool { return a.Dir == "" }):
+		c.warn("a target on another host may have earlier backups, so prune-targets is off; "+review+
+			", or prune on that host", c.Config)
+	case c.isGuided() && p.unknown != "":
+		c.warn("%s does not record the retention of its backups, so prune-targets is off; copy the settings keep "+
+			"and prune from the master to %s", p.unknown, c.Config)
+	case p.unpruned != "":
+		c.warn("the master does not prune %s, so prune-targets is off here too", p.unpruned)
+	case p.isRecorded && app.Keeps(has) && !haveSameRules(rulesOf(has), p.rules):
+		c.warn("the site has another retention (%s), so prune-targets is off; "+review,
+			strings.Join(strings.Fields(textOfRules(p.rules)), " "), c.Config)
+	default:
+		return true, true
+	}
+	return true, false
+}
+
+// usedPlace returns a directory with files that a retention which nobody has chosen must not remove; "" if none.
+func (c policyChooser) usedPlace() string {
+	for _, db := range c.Databases {
+		places := []string{db.Repository}
+		if db.isMaster && !c.isGuided() { // a standby expects the master's backups there
+			places = append(places, db.localTargets()...)
+		}
+		for _, dir := range places {
+			if !isUnused(dir, db.owner) {
+				return dir
+			}
+		}
+	}
+	return ""
+}
+
+// chooseTimeZone returns the zone of the site, or else that of this host; "" if that has no name.
+func (c policyChooser) chooseTimeZone(p sitePolicy) string {
+	zone, err := p.timeZone, error(nil)
+	if zone == "" {
+		zone, err = timezone.OfHost()
+	} else {
+		_, err = timezone.Load(zone)
+	}
+	if err != nil {
+		c.warn("times without a zone stay UTC; write the setting time-zone into %s: %s", c.Config, err)
+		return ""
+	}
+	return zone
+}
+
+// policyChanges returns what a configuration that init has written without the new options still needs. One that has a
+// time zone is past that, so a repetition undoes no later edit.
+func (c policyChooser) policyChanges(ctx context.Context) (changes []config.Change) {
+	first := c.Databases[0]
+	if app.First(first.settings, "time-zone") != "" {
+		return nil
+	}
+	p := c.readPolicy(ctx)
+	if zone := c.chooseTimeZone(p); zone != "" {
+		changes = append(changes, config.Change{Name: "time-zone", Value: zone})
+		c.did("time zone", "a time without a zone now means %s", zone)
+	}
+
+	hasOwnRules := func(db *initDatabase) bool { return !haveSameRules(rulesOf(db.settings), rulesOf(first.settings)) }
+	isInUse := func(db *initDatabase) bool { return db.role != "" || !isUnused(db.Repository, db.owner) }
+	if !app.IsOn(first.settings, "prune") || app.IsOn(first.settings, "prune-targets") ||
+		slices.ContainsFunc(c.Databases, hasOwnRules) || slices.ContainsFunc(c.Databases, isInUse) {
+		return changes
+	}
+	if _, prunesTargets := c.choosePruning(p, first.settings); prunesTargets {
+		changes = append(changes, c.changesFor("prune-targets", "true")...)
+	}
+	return changes
+}

@@ -1,0 +1,219 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"strings"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/service"
+	"zodbrepl/cmd/zodbrepl/internal/setup/worker"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/siterecord"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/sys/nodename"
+)
+
+// restorer is --restore: it recovers the databases, and makes this host their master. Without that option, its methods
+// do nothing.
+type restorer struct{ *surveyor }
+
+// hasTakenOver reports whether the target knows this host as its master. The name alone does not show that: a host for
+// a rehearsal may have the master's.
+func (r restorer) hasTakenOver(ctx context.Context, db *initDatabase) bool {
+	_, found := r.followedOf(ctx, db)
+	host, _ := nodename.Get() // without a name, this host has written nothing
+	if name := app.First(db.settings, "node-name"); name != "" {
+		host = name
+	}
+	data, _ := incremental.ResolveData(db.Data)
+	return db.isMaster && found.Site.Host == history.Printable(host) && found.Site.Data == history.Printable(data) &&
+		!isUnused(db.Repository, db.owner)
+}
+
+// awaitOldMaster refuses unless the master of each database has stopped backing up.
+func (r restorer) awaitOldMaster(ctx context.Context) error {
+	for _, db := range r.Databases {
+		if !r.restore || r.hasTakenOver(ctx, db) {
+			continue
+		}
+		before, _ := r.followedOf(ctx, db)
+		found, err := r.lookForMaster(ctx, db, !r.isOldMasterOff)
+		if err != nil {
+			return err
+		}
+		if found.Site.Master != siterecord.Gone && !r.isOldMasterOff {
+			if err := r.askIfOff(ctx, found.Site); err != nil {
+				return err
+			}
+		}
+		r.surveys[before.Name] = survey{Contents: found}
+	}
+	return nil
+}
+
+// lookForMaster reads the followed target again, and refuses if the master is alive, or was active since the survey.
+func (r restorer) lookForMaster(ctx context.Context, db *initDatabase, watch bool) (worker.Contents, error) {
+	target, before := r.followedOf(ctx, db)
+	tell, end := r.progress("waiting")
+	defer end()
+	now, err := worker.Survey(ctx, db.account(), worker.SurveyTask{Target: r.reach(db, target), Watch: watch}, tell)
+	if err != nil {
+		return now, err
+	}
+	wasActive := now.Head != before.Head || now.Site.LastSign.After(before.Site.LastSign)
+	if wasActive || now.Site.Master == siterecord.Alive {
+		return now, fault.New(fault.Refused, "init: the master %s is still backing up to %s", now.Site.Host,
+			target.Name).Remedy("to replace that master, switch it off, and run init again\n" +
+			"to rehearse a recovery, use drill, or recover into another directory")
+	}
+	return now, nil
+}
+
+func (r restorer) askIfOff(ctx context.Context, master siterecord.Report) error {
+	refusal := fault.New(fault.Refused, "init: it is not known whether the master %s is off: %s", master.Host,
+		master.Reason).
+		Remedy("make sure that it is off and stays so, then add --old-master-off")
+	if r.dialog == nil {
+		return refusal
+	}
+	r.say("master", "%s", master.Reason)
+	answer, err := r.dialog.line(ctx, "Is the old master switched off for good? [yes/no]")
+	if err != nil {
+		return err
+	}
+	if r.isOldMasterOff = strings.EqualFold(answer, "yes"); !r.isOldMasterOff {
+		return refusal
+	}
+	return nil
+}
+
+// recoverDatabases recovers each Data.fs, unless it has all that the target has. recover replaces no file with commits
+// that are in no backup.
+func (r restorer) recoverDatabases(ctx context.Context) error {
+	for _, db := range r.Databases {
+		if !r.restore || r.hasTakenOver(ctx, db) {
+			continue
+		}
+		if db.isMaster && db.preflight(ctx, r.Config) == nil && db.takeOver {
+			continue
+		}
+
+		target, _ := r.followedOf(ctx, db)
+		words := []string{"recover", "--at", "latest", "--output", db.Data}
+		if len(db.copies()) == 1 && isUnused(db.Repository, db.owner) { // otherwise recover finds the newest copy
+			words = append(words, "--repository", target.WithoutKey().String())
+		}
+		var key []byte
+		if held := r.keys.decrypting(); held != nil {
+			key, words = held.text, append(words, "--key", worker.KeyPath)
+		}
+		r.say("recover", "%s from %s", db.Data, target.Name)
+		out, err := r.runFor(ctx, db, key, words...)
+		if err != nil {
+			return err
+		}
+		for line := range strings.Lines(out) {
+			r.did("recover", "%s", strings.TrimSpace(line))
+		}
+		db.isMaster = true
+		r.wrote(db.Data)
+		crashpoint.At(ctx, "init: recovered")
+	}
+	if err := r.makeBlobDirectories(ctx); err != nil {
+		return err
+	}
+	return r.refuseActiveMaster(ctx) // the preflight would take its new commits for a divergence
+}
+
+// makeBlobDirectories creates the blob directory of a recovered site that has no blob, as its server would.
+func (r restorer) makeBlobDirectories(ctx context.Context) error {
+	for _, db := range r.Databases {
+		if !r.restore || db.Blobs == "" {
+			continue
+		}
+		setRights := func(d *os.File) error { return durable.SetRights(d, db.owner.File, 0o700) }
+		if err := db.owner.RetryIfDenied(func() error { return r.makeDirAll(ctx, db.Blobs, setRights) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// refuseActiveMaster refuses if the old master of any database has been active since the recovery began.
+func (r restorer) refuseActiveMaster(ctx context.Context) error {
+	for _, db := range r.Databases {
+		if !r.restore || r.hasTakenOver(ctx, db) {
+			continue
+		}
+		if _, err := r.lookForMaster(ctx, db, false); err != nil {
+			return fault.New(nil, "").Because(err).
+				Keeping("the targets are unchanged; %s is only a copy, so start no server on it", db.Data)
+		}
+	}
+	return nil
+}
+
+// takeOver makes this host the master of the recovered databases.
+func (r restorer) takeOver(ctx context.Context) error {
+	if !r.restore {
+		return nil
+	}
+	crashpoint.At(ctx, "init: before the adoption")
+	if err := r.refuseActiveMaster(ctx); err != nil {
+		return err
+	}
+
+	for _, db := range r.Databases {
+		if r.hasTakenOver(ctx, db) && service.Runs(db.Data) {
+			continue
+		}
+		if err := r.adopt(ctx, db); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r restorer) adopt(ctx context.Context, db *initDatabase) error {
+	resume, err := service.Pause(ctx, db.Data, "init")
+	if err != nil {
+		return err
+	}
+	defer resume()
+
+	r.say("adopt", "making the first backup of %s on this host", db.Name)
+	if _, err := r.runFor(ctx, db, nil, "backup", "--adopt"); err != nil {
+		return err
+	}
+	r.did("adopt", "this host is the master of %s", db.Name)
+	crashpoint.At(ctx, "init: adopted")
+
+	// retire removes no backup, and a standby that still runs is back in service with its next report.
+	for _, target := range db.copies() {
+		for _, id := range r.survey(ctx, db, target).Standbys {
+			if _, err := r.runFor(ctx, db, nil, "retire", id); err != nil {
+				r.warn("the former standby %s is not retired; status shows the next step", id)
+			} else {
+				r.did("retire", "the former standby %s; it is back in service if it still runs", id)
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// runFor runs a command as the user of a database, and returns its result. The command prints its own error.
+func (r restorer) runFor(ctx context.Context, db *initDatabase, key []byte, words ...string) (string, error) {
+	words = append(words, "--config", r.Config, "--storage", db.Name)
+	out, err := db.account().Output(ctx, key, r.out.Stderr, words...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && ctx.Err() == nil {
+		return "", fault.New(nil, "init: %s has exited with code %d", words[0], exit.ExitCode()).
+			Remedy("correct the problem above, and run init again")
+	}
+	return string(out), err
+}

@@ -1,0 +1,176 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"time"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/health/siterecord"
+	"zodbrepl/internal/repo/accesskey"
+	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/restore"
+	"zodbrepl/transport"
+)
+
+// Target is a target with all that a child needs to open it.
+type Target struct {
+	Address   string
+	Key       []byte        `json:"-"` // the content of a key file, in place of the key in Address; nil: none
+	Config    string        // the path of the configuration, beside which an access key may be stored
+	AccessKey accesskey.Key // to use in place of any other; without an ID: none
+	SSH       struct {
+		Command   string
+		AcceptNew bool
+	}
+}
+
+// handed returns the target as a child gets it.
+func (t Target) handed() Target {
+	if t.Key != nil {
+		t.Address = site.Parse(t.Address).WithoutKey().WithKey(KeyPath).String()
+	}
+	return t
+}
+
+func (t Target) open(o transport.Options) (backend.Place, error) {
+	accesskey.Use(t.Config)
+	if t.AccessKey.ID != "" {
+		accesskey.Try(t.Address, t.AccessKey) // until the child ends
+	}
+	o.SSH = transport.SSHOptions{Command: t.SSH.Command, AcceptNew: t.SSH.AcceptNew}
+	return transport.OpenWith(t.Address, o)
+}
+
+// SurveyTask asks what a target has.
+type SurveyTask struct {
+	Target Target
+	Watch  bool // wait until it is known whether the master still backs up
+}
+
+// Contents is what a target has.
+type Contents struct {
+	HasBackups, HasPatches bool
+	Head                   history.Ref // the last entry of the log
+	Site                   siterecord.Report
+	Standbys               []string // the node ids of those that report there
+}
+
+// Survey reads a target, and changes nothing there. A missing directory is empty.
+func Survey(ctx context.Context, a Account, t SurveyTask, tell func(Event)) (Contents, error) {
+	t.Target = t.Target.handed()
+	return call[Contents](ctx, a, t.Target.Key, request{Survey: &t}, tell)
+}
+
+func (t *SurveyTask) do(ctx context.Context, tell func(Event)) (c Contents, err error) {
+	if dir := site.Parse(t.Target.Address).Dir; dir != "" && isMissing(dir) {
+		return c, nil
+	}
+	place, err := t.Target.open(transport.Options{Timeout: app.ShortPatience, MayBegin: true})
+	if err != nil {
+		return c, err
+	}
+	defer place.Close()
+
+	found, err := catalog.Open(ctx, place)
+	if errors.Is(err, fault.Usage) {
+		return c, fault.New(ErrKey, "").Because(err)
+	}
+	if err != nil {
+		return c, err
+	}
+	c.Head = found.Past.Head
+	c.HasBackups = len(found.Stored) > 0 || c.Head != history.Ref{}
+	c.HasPatches = len(catalog.BasesOf(found.Past)) > 0
+	if !c.HasBackups {
+		return c, nil
+	}
+
+	statuses, _, _ := repository.ReadStandbyStatuses(ctx, place) // status reports those that are left out here
+	for _, s := range statuses {
+		if s.IsStandby() {
+			c.Standbys = append(c.Standbys, s.Node)
+		}
+	}
+	waiting := func(r siterecord.Report, atMost time.Duration) {
+		tell(Event{Note: "the master " + r.Host + " was last active at " + fault.Time(r.LastSign) +
+			"; watching for up to " + atMost.Round(time.Second).String() + " whether it still is"})
+	}
+	c.Site, err = siterecord.Ask(ctx, place, siterecord.AskOptions{Watch: t.Watch, Waiting: waiting})
+	return c, err
+}
+
+func isMissing(dir string) bool {
+	_, err := backend.Dir(dir).List(context.Background(), "")
+	return errors.Is(err, fs.ErrNotExist)
+}
+
+// TrialTask asks for a trial recovery.
+type TrialTask struct {
+	Target  Target
+	Scratch string
+	NoBlobs bool
+}
+
+// Trial recovers the newest Data.fs and some of its blobs from a target, and removes them.
+func Trial(ctx context.Context, a Account, t TrialTask, tell func(Event)) (repository.DrilledMoment, error) {
+	t.Target = t.Target.handed()
+	return call[repository.DrilledMoment](ctx, a, t.Target.Key, request{Trial: &t}, tell)
+}
+
+func (t *TrialTask) do(ctx context.Context, tell func(Event)) (m repository.DrilledMoment, err error) {
+	place, err := t.Target.open(transport.Options{})
+	if err != nil {
+		return m, err
+	}
+	defer place.Close()
+
+	o := restore.DrillOptions{Place: place, Scratch: t.Scratch, Brief: true}
+	o.Blobs.None = t.NoBlobs
+	o.Progress = func(done, total int64) { tell(Event{Done: done, Total: total}) }
+	result, err := restore.Drill(ctx, o)
+	if err != nil {
+		return m, err
+	}
+	return result.Moments[0], nil
+}
+
+// AlertsTask asks for a test of a command for notifications, and of a dead man's switch. Either may be "".
+type AlertsTask struct {
+	Storage, Data string
+	Notify, Ping  string
+}
+
+// TestAlerts sends a test each way, and returns the first failure.
+func TestAlerts(ctx context.Context, a Account, t AlertsTask) error {
+	_, err := call[any](ctx, a, nil, request{Alerts: &t}, nil)
+	return err
+}
+
+// alertOptions are those of a command that only notifies.
+type alertOptions struct{ app.Common }
+
+func (t *AlertsTask) do(ctx context.Context) error {
+	o := &alertOptions{app.Common{Command: "init", Storage: t.Storage, Data: t.Data}}
+	o.Notify, o.Ping, o.HookTimeout = t.Notify, t.Ping, time.Minute
+	out := app.Notifying(ctx, ui.Console{Stdout: io.Discard, Stderr: io.Discard}, o, false)
+	for _, trial := range out.Notifier.Try(ctx) {
+		if trial.Err == nil {
+			continue
+		}
+		test := "the test mail"
+		if trial.Way == "ping" {
+			test = "the test ping"
+		}
+		return fault.New(nil, "%s has failed", test).Because(trial.Err)
+	}
+	return nil
+}
