@@ -97,17 +97,19 @@ func (o observed) changedSettings(r service.Record) (changed []string) {
 // assessService adds why the job of the service does not work, unless the verdict has a problem that explains it.
 func assessService(v *monitor.Verdict, r service.Record) {
 	p := r.Problem
-	for i, f := range v.Findings {
-		if f.Next != triage.WatchStopped.Next.String() {
-			continue
-		}
-		v.Findings[i].Next = "the service starts watch by itself: wait a moment"
-		if r.IsPaused {
-			v.Findings[i].Next = "wait for the command that has paused the service"
-		}
-		if p.Text != "" { // it is the reason
-			v.Findings[i].Text, v.Findings[i].Next = "this standby is not updated: "+p.Text, p.Next
-			v.Summary = v.Findings[0].Text
+	isStopped := func(f monitor.Finding) bool { return f.Next == triage.WatchStopped.Next.String() }
+	if i := slices.IndexFunc(v.Findings, isStopped); i >= 0 {
+		stopped := &v.Findings[i]
+		switch {
+		case r.IsPaused:
+			stopped.Next = "wait for the command that has paused the service"
+		case i > 0:
+			stopped.Next = "solve the problem above; the service then starts watch by itself"
+		case p.Text != "":
+			stopped.Text, stopped.Next = "this standby is not updated: "+p.Text, p.Next
+			v.Summary = stopped.Text
+		default:
+			stopped.Next = "wait a moment: the service starts watch by itself"
 		}
 	}
 

@@ -24,7 +24,14 @@ type situation struct {
 	job         string
 	record      service.Record
 	pausedSince time.Time // zero: no command has paused the service
-	wantsStatus bool      // also if nobody is notified
+	due         string    // the weekly examination that waits for a status, also if nobody is notified
+}
+
+// isNewsAfter reports whether a check should not wait for its time.
+func (s situation) isNewsAfter(checked situation) bool {
+	hasProblem, hadProblem := s.record.Problem.Text != "", checked.record.Problem.Text != ""
+	isNewlyDue := s.due != "" && s.due != checked.due
+	return checked.plan != nil && (hasProblem != hadProblem || isNewlyDue || s.plan != checked.plan)
 }
 
 // lookout checks the database, and speaks to people for the service and its job. It has a goroutine of its own, as a
@@ -58,7 +65,7 @@ func (l *lookout) exchange(s situation, role string) (status *monitor.Status, al
 func (l *lookout) run(ctx context.Context) {
 	nextCheck := time.Now().Add(2 * l.timing.Tick) // the job has started by then
 	nextPing := nextCheck
-	var problem service.Problem
+	var checked situation
 	for clock.Sleep(ctx, l.timing.Tick) == nil {
 		l.mu.Lock()
 		s, roles := l.situation, l.roles
@@ -70,10 +77,9 @@ func (l *lookout) run(ctx context.Context) {
 		}
 
 		now := time.Now()
-		hasChanged := (problem.Text == "") != (s.record.Problem.Text == "")
-		isNeeded := s.wantsStatus || s.plan.Notifier.Enabled() || s.plan.PingOf[s.job] != ""
-		if isNeeded && (hasChanged || !now.Before(nextCheck)) {
-			problem = s.record.Problem
+		isNeeded := s.due != "" || s.plan.Notifier.Enabled() || s.plan.PingOf[s.job] != ""
+		if isNeeded && (s.isNewsAfter(checked) || !now.Before(nextCheck)) {
+			checked = s
 			nextCheck = now.Add(l.check(ctx, s))
 		}
 
