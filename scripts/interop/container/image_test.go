@@ -155,9 +155,10 @@ func goesBack(t *testing.T, s *site) {
 	s.up()
 	blobs, tid := s.blobs, s.last
 	s.commit()
-	s.down()
-	s.once(0, "recover", "--at", tid, "-o", "/data/filestorage/Data.fs")
-	s.once(0, "backup", "--replaced")
+	s.server.signal("KILL")
+	out, err := s.sidecar.exec("zodbrepl", "recover", "--at", tid, "--in-place").CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Zero(t, s.sidecar.signal("TERM"))
 	s.blobs = blobs
 	s.up()
 	s.down()
@@ -168,7 +169,10 @@ func goesBack(t *testing.T, s *site) {
 
 func contents(t *testing.T, s *site) {
 	s.setenv("TZ=Asia/Kathmandu")
+	s.setenv("ZODBREPL_TIME_ZONE=America/Lima")
 	s.up()
+	const drilled = `command=drill reason="exit code 0"`
+	await(t, "the weekly drill", func() bool { return strings.Contains(s.sidecar.output(), drilled) })
 	s.down()
 	require.Contains(t, s.sidecar.output(), "+05:45")
 	require.Contains(t, s.once(1, "backup", "--before", "true"), "/bin/sh")
