@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify/hook"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
@@ -187,8 +188,11 @@ func (b *backup) pruneLive(ctx context.Context) {
 	}
 	if b.pruneTargets {
 		var shipped []transport.TargetResult
-		for _, where := range b.targets {
-			shipped = append(shipped, transport.TargetResult{Target: where})
+		for _, target := range b.DB.Targets {
+			// A new target does not exist before its first shipment, which runs beside this prune.
+			if hintfacts.WasTried(ctx, daily.repo, target.Name) {
+				shipped = append(shipped, transport.TargetResult{Target: target.String()})
+			}
 		}
 		daily.ofTargets(ctx, shipped, nil)
 	}

@@ -3,15 +3,18 @@ package main
 import (
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/health/siterecord"
 	"zodbrepl/internal/repo/accesskey"
+	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport"
@@ -70,15 +73,19 @@ func TestAnIdleMasterWritesOneUnlockedObjectInFiveMinutesAndListsNothing(t *test
 	})
 }
 
+func (s *meteredSite) awaitRecord() {
+	require.Eventually(s.t, func() (ok bool) {
+		s.memory.With(func(c *s3test.Contents) { _, ok = c.Objects["site/zodbrepl.site"] })
+		return ok
+	}, time.Minute, 10*time.Millisecond)
+}
+
 func TestAHostWithAFastClockDoesNotTakeAMasterForGone(t *testing.T) {
 	s := newMeteredSite(t)
 	slow := time.Now().Add(-time.Hour)
 	s.wait(slow.Sub(s.now)) // the master and the store agree
 	live := s.start("backup --live")
-	require.Eventually(t, func() (ok bool) {
-		s.memory.With(func(c *s3test.Contents) { _, ok = c.Objects["site/zodbrepl.site"] })
-		return ok
-	}, time.Minute, 10*time.Millisecond)
+	s.awaitRecord()
 	s.stop(live)
 	t.Setenv("ZODBREPL_NOW", "")
 	require.Equal(t, siterecord.Unknown, s.ask().Master)
@@ -119,6 +126,20 @@ func TestAPromotedStandbyPrunesTheTargetByTheLongerPolicyOfItsFormerMaster(t *te
 	s.run(0, "backup")
 	require.Len(t, s.stored(`\.fsz$`), 2)
 	require.NotContains(t, s.run(0, "status"), "former master:")
+}
+
+func TestALiveBackupPrunesNoTargetBeforeItsFirstShipment(t *testing.T) {
+	s := newMeteredSite(t)
+	s.configure("targets: ['WRITE']\nprune-targets: true\nkeep-last: 2")
+	lock, err := backend.LockFile("repo/"+hintfacts.ShipLock(site.Parse(s.words["WRITE"]).Name), "target")
+	require.NoError(t, err)
+	live := s.start("backup --live")
+	require.Eventually(t, func() bool { return strings.Contains(live.stderr.String(), "not reaching the target") },
+		time.Minute, 10*time.Millisecond)
+	require.NoError(t, lock.Close())
+	s.awaitRecord()
+	s.stop(live)
+	require.NotContains(t, live.stderr.String(), "not pruned")
 }
 
 func TestEveryCommandFindsTheStoredAccessKey(t *testing.T) {

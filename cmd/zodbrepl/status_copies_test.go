@@ -49,7 +49,8 @@ func (s *meteredSite) waitDays(days int) { s.wait(time.Duration(days) * 24 * tim
 // newUnlockedSite has the directory TARGET, and an encrypted bucket without locks.
 func newUnlockedSite(t *testing.T) *meteredSite {
 	s := newMeteredSite(t)
-	s.words["WRITE"] = s.memory.URL("site", "key="+site.Absolute("keys/writer.key"))
+	require.NoError(t, os.Rename("keys/writer.key", "writer.key")) // beside recovery.key it would cause a note
+	s.words["WRITE"] = s.memory.URL("site", "key="+site.Absolute("writer.key"))
 	s.words["READ"] = s.memory.URL("site", "key="+site.Absolute("keys/recovery.key"))
 	s.configure("")
 	require.NoError(t, os.WriteFile("other.yaml", nil, 0o600))

@@ -31,6 +31,12 @@ func ListedFile(place string) string {
 // UndrainedMark returns the empty file which says that the promotion of a Data.fs may have left transactions.
 func UndrainedMark(data string) string { return data + ".zodbrepl-undrained" }
 
+// WasTried reports whether a shipment to the target with that name has ended, perhaps with a failure.
+func WasTried(ctx context.Context, repo backend.Dir, name string) bool {
+	h := hints.Read(ctx, repo, hints.TargetPrefix+ID(name))
+	return len(h.Told) > 0 || h.Exclusive != ""
+}
+
 // ForgetTarget removes the hints about the target with that name. The one that has its address goes last.
 func ForgetTarget(ctx context.Context, repo backend.Dir, name string) error {
 	hint := hints.TargetPrefix + ID(name)
