@@ -254,6 +254,9 @@ func (o *handoverOptions) print(w io.Writer, r handover.Result) {
 	}
 	if service.Runs(o.Data) {
 		fmt.Fprintln(w, "next: do not start ZEO here, and disable it; the service follows the new master")
+		if needsRecoveryKey(&o.Common) {
+			ui.PrintNext(w, "", keyStep.Map(o.Advisor().Complete).String())
+		}
 	} else {
 		o.printWatchStep(w)
 	}

@@ -55,6 +55,10 @@ and the disk space that it needs.
 Stop the ZEO server first. The service (zodbrepl run) may keep running, and
 follows the master afterwards. After a crash, run rejoin again.
 
+If the configuration has only writer.key, give --key with recovery.key, as
+root. rejoin copies it to keys/ beside the configuration, for the owner of
+Data.fs, and makes the configuration use that copy.
+
 A standby whose Data.fs has diverged from the history of its master rejoins
 in the same way. If the master has begun a rollback (recover --in-place),
 rejoin waits until that has arrived, or exits with code 75 after --timeout.

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/crashpoint"
@@ -23,7 +25,7 @@ import (
 // Without the service, the caller may be a script that gives watch the key too. Then only root keeps a key, never one
 // from a pipe, and a failure does not change the result.
 func (o *rejoinOptions) keepKey(ctx context.Context, log *slog.Logger) error {
-	if o.DryRun || !o.IsKeyTyped || o.File == nil || !o.DB.FollowsSealed() {
+	if o.DryRun || !o.IsKeyTyped || !needsRecoveryKey(&o.Common) || !o.DB.Configured.From.Is(o.DB.From) {
 		return nil
 	}
 	isNeeded := service.Runs(o.Data)
@@ -42,6 +44,23 @@ func (o *rejoinOptions) keepKey(ctx context.Context, log *slog.Logger) error {
 		log.Warn("the key was not kept: watch needs --key too", "err", err)
 	}
 	return nil
+}
+
+// needsRecoveryKey reports whether the configuration file of a command's Data.fs has no key with which it can follow.
+func needsRecoveryKey(c *app.Common) bool {
+	return c.File != nil && site.IsSamePath(c.DB.Configured.Data, c.Data) && c.DB.Configured.FollowsSealed()
+}
+
+// keyStep is the next step for a service that needsRecoveryKey.
+var keyStep = fault.Stepf("as root, give the service the key that decrypts the backups: %s",
+	fault.Run("rejoin", "--key", "RECOVERY.KEY"))
+
+// withKeyStep gives the error of a watch that cannot decrypt the step that repairs its service.
+func withKeyStep(c *app.Common, err error) error {
+	if errors.Is(err, backend.ErrSealed) && needsRecoveryKey(c) && service.Runs(c.Data) {
+		return fault.New(nil, "").Because(err).Remedy("%s", keyStep)
+	}
+	return err
 }
 
 // configureKey copies the typed key, changes the configuration, and returns the path of the copy.

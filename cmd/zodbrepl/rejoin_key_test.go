@@ -71,6 +71,7 @@ func TestOnlyTheServiceMakesAKeyThatCannotBeKeptAFailure(t *testing.T) {
 	s, presence := newFormerMaster(t, "targets: [TARGET]\nfrom: TARGET\nkey: KEY")
 	require.NoError(t, os.Mkdir("site.yaml.tmp", 0o700))
 	require.Contains(t, s.run(1, "rejoin --key out/typed.key"), "is a standby now, but the key was not kept")
+	require.Contains(t, s.run(2, "watch --once"), "zodbrepl rejoin --key RECOVERY.KEY")
 	presence.Close()
 	s.run(0, "rejoin --key out/typed.key")
 }

@@ -41,6 +41,9 @@ func (o *rejoinOptions) runInTurn(ctx context.Context, r rejoin.Options) (res re
 	if err == nil && res.Way == rejoin.Nothing {
 		err = doubt
 	}
+	if err == nil {
+		err = o.keepKey(ctx, r.Log) // before the service resumes
+	}
 	return res, err
 }
 

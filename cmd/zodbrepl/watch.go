@@ -171,6 +171,7 @@ func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error
 		defer auditor.InBackground(ctx, turn)()
 	}
 	res, err := standby.Watch(ctx, w)
+	err = withKeyStep(&o.Common, err)
 	if o.once && err == nil {
 		defer turn(ctx)
 	}

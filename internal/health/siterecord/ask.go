@@ -2,6 +2,7 @@ package siterecord
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,7 +10,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/layers"
+	"zodbrepl/internal/repo/rollback"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/text/plain"
 )
@@ -65,7 +68,7 @@ func Ask(ctx context.Context, target backend.Source, o AskOptions) (Report, erro
 
 	left := min(silence-age, silence) // a sign may be dated ahead
 	if left <= 0 {
-		return first.afterSilence(), nil
+		return first.afterSilence(ctx, target)
 	}
 	recent := first.report(Unknown, "%s was backing up at %s, and may still be")
 	if !o.Watch {
@@ -147,18 +150,26 @@ func (s signs) watch(ctx context.Context, target backend.Source, limit time.Dura
 			return now.report(Alive, "%s is still backing up; it last wrote to the target at %s"), nil
 		}
 	}
-	return s.afterSilence(), nil
+	return s.afterSilence(ctx, target)
 }
 
 // afterSilence returns the report for a master that has left no sign for the time of silence.
-func (s signs) afterSilence() Report {
+func (s signs) afterSilence(ctx context.Context, target backend.Source) (Report, error) {
 	switch {
 	case s.record.master != masterIn(s.sight), s.head.Created.Sub(s.record.Seen) > silence:
-		return s.report(Unknown, "%s last backed up at %s, and leaves no sign of life while nothing is committed")
+		return s.report(Unknown, "%s last backed up at %s, and leaves no sign of life while it is idle"), nil
 	case !s.record.IsLive:
-		return s.report(Unknown, "%s backs up by cron or a timer, last at %s, and its next run may still come")
+		return s.report(Unknown, "%s backs up by cron or a timer, last at %s, and its next run may still come"), nil
 	}
-	return s.report(Gone, "the live backup of %s has left no sign of life since %s")
+
+	_, isPaused, err := rollback.Pending(ctx, target)
+	switch {
+	case err != nil && !errors.Is(err, fault.Corrupt):
+		return Report{}, err
+	case isPaused || err != nil:
+		return s.report(Unknown, "%s last backed up at %s, and may have paused for a rollback"), nil
+	}
+	return s.report(Gone, "the live backup of %s has left no sign of life since %s"), nil
 }
 
 // report takes the format of a reason, which gets the master and the time of its last sign.

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/repo/rollback"
 	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/transport"
 )
@@ -151,13 +152,18 @@ func TestAnIdleLiveMasterIsAliveUntilItStops(t *testing.T) {
 	})
 }
 
-func TestASilentMasterWithoutALiveRecordIsNeverGone(t *testing.T) {
+func TestASilentMasterThatMayReturnIsNeverGone(t *testing.T) {
 	for name, write := range map[string]func(*testSite){
 		"cron":        func(s *testSite) { s.AfterShipment(s.t.Context()) },
 		"release 1.1": func(*testSite) {},
 		"a damaged record": func(s *testSite) {
 			s.runLive()()
 			require.NoError(s.t, os.Truncate(s.dir.Path(fileName), 30))
+		},
+		"a rollback that takes long": func(s *testSite) {
+			s.runLive()()
+			notice := rollback.Notice{Host: "db1", Announced: time.Now(), Horizon: 1 << 62}
+			require.NoError(s.t, rollback.Announce(s.t.Context(), s.dir, "", notice))
 		},
 		"a record of an earlier master": func(s *testSite) {
 			s.runLive()()

@@ -82,9 +82,5 @@ func isFreeFor(path string, key *encrypted.Key, user uint32) bool {
 
 func uidOf(fi fs.FileInfo) uint32 { return fi.Sys().(*syscall.Stat_t).Uid }
 
-// FollowsSealed reports whether the command follows the configured source, for which the configuration has only a
-// writer.key.
-func (d Database) FollowsSealed() bool {
-	s := d.Configured
-	return IsSamePath(s.Data, d.Data) && s.From.Is(d.From) && s.keyed(s.From, s.Key).IsSealed()
-}
+// FollowsSealed reports whether the settings have only a writer.key for the repository that a standby follows.
+func (s Settings) FollowsSealed() bool { return s.From.Name != "" && s.keyed(s.From, s.Key).IsSealed() }
