@@ -199,6 +199,7 @@ type backup struct {
 	isStandby    bool
 	isPatient    bool // it waits for locks, since no later run of cron makes up for it
 	isBesideLive bool
+	expectsFull  bool // so a full backup is no reason to warn
 	audit        *auditor.Runner
 	housekeeping *housekeeping // unless the backup is live
 }

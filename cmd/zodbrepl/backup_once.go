@@ -95,7 +95,9 @@ func (b *backup) backUpAndShip(ctx context.Context, due incremental.DueFull) (do
 	if err != nil {
 		return doc, err
 	}
-	tellFull(o.Log, doc.BackupResult)
+	if !b.expectsFull {
+		tellFull(o.Log, doc.BackupResult)
+	}
 	unnamed := b.giveName(ctx, doc.BackupResult)
 	doc.Name, doc.NamedTID = b.named.Name, b.named.TID
 	if len(b.targets) > 0 {

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"slices"
 
@@ -38,6 +39,8 @@ type inPlace struct {
 	hasNotice bool // a copy may have one
 	// isUnfinished: this run or an earlier one may have replaced Data.fs, so the notice must outlast a failure.
 	isUnfinished bool
+	// isInUse: an interrupted run has replaced Data.fs, and a server has committed there since, as after a reboot.
+	isInUse bool
 }
 
 // runInPlace recovers the configured databases.
@@ -99,20 +102,29 @@ func newInPlace(ctx context.Context, o *recoverOptions, out *ui.Console) (*inPla
 	return p, nil
 }
 
-// readNotice takes over the notice of an interrupted run with the same --at, unless the site has committed since.
-// That run alone knows what "2 hours ago" or before:latest meant.
+// readNotice takes over the notice of an interrupted run with the same --at, unless the site has gone on without the
+// rollback. That run alone knows what "2 hours ago" or before:latest meant.
 func (p *inPlace) readNotice(ctx context.Context) {
 	n, ok, err := rollback.Read(ctx, p.backup.base.Repository)
 	if errors.Is(err, fault.Corrupt) {
 		p.out.Logger().Warn("the notice of an earlier rollback is not used", "err", err)
 	}
-	last, _ := lastOf(ctx, p.output) // a file that cannot be read has no later commit
-	if !ok || last > n.Horizon {
+	if !ok {
 		return
 	}
+
+	isSameCommand := n.Exact != "" && n.Given == p.at
+	last, _ := lastOf(ctx, p.output) // a file that cannot be read has no later commit
+	if last > n.Horizon {
+		p.isInUse = isSameCommand && n.After == p.backup.ownLog(ctx).Hint().Head.Name && p.backup.isRolledBack(ctx)
+		if !p.isInUse {
+			return
+		}
+	}
+
 	p.hasNotice = true
 	p.isUnfinished = true
-	if n.Exact != "" && n.Given == p.at {
+	if isSameCommand {
 		p.notice = n
 	}
 }
@@ -159,6 +171,9 @@ func (p *inPlace) run(ctx context.Context) (any, error) {
 	}
 	defer resume()
 
+	if p.isInUse {
+		return p.recordOnly(ctx)
+	}
 	unsaved, err := p.saveLastCommits(ctx)
 	if err != nil {
 		return nil, err
@@ -209,7 +224,7 @@ func (p *inPlace) begin(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if p.point != nil && p.point.Latest && !p.point.Before {
+	if p.isInUse || p.point != nil && p.point.Latest && !p.point.Before {
 		return nil
 	}
 	err = p.announce(ctx, history.Name{})
@@ -261,11 +276,17 @@ func stopBackups(ctx context.Context, data string, repo backend.Dir, command str
 	}, nil
 }
 
+// isLost reports whether Data.fs is known to be missing or empty.
+func (p *inPlace) isLost() bool {
+	fi, err := os.Lstat(p.output)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && fi.Size() == 0
+}
+
 // saveLastCommits backs up Data.fs. unsaved is a failure after which the recovery goes on: a damaged or outdated
 // Data.fs is a reason to recover, and restore.Recover replaces no commit that is in no backup.
 func (p *inPlace) saveLastCommits(ctx context.Context) (unsaved, err error) {
-	if isMissing, err := restore.IsMissing(p.output); isMissing || err != nil {
-		return nil, err
+	if p.isLost() {
+		return nil, nil
 	}
 
 	doc, err := p.backup.backUpAndShip(ctx, incremental.DueFull{})
@@ -353,8 +374,7 @@ func (p *inPlace) locate(ctx context.Context) (restore.RecoverResult, error) {
 // replaceLostRepository selects the newest target, as --if-missing does, if the repository was lost with Data.fs.
 func (p *inPlace) replaceLostRepository(ctx context.Context) error {
 	own := p.backup.ownLog(ctx)
-	isMissing, _ := restore.IsMissing(p.output) // the recovery reports the error
-	if !isMissing || !p.point.Latest || p.IsRepositoryTyped || own.Err != nil || len(own.Epochs) > 0 {
+	if !p.isLost() || !p.point.Latest || p.IsRepositoryTyped || own.Err != nil || len(own.Epochs) > 0 {
 		return nil
 	}
 
@@ -381,8 +401,8 @@ func (p *inPlace) replaceLostRepository(ctx context.Context) error {
 // refuseOtherMaster refuses a source whose newest epoch another host writes. Without Data.fs, no backup has asked
 // that, and a standby that has lost its disk has lost the record of its role too.
 func (p *inPlace) refuseOtherMaster(ctx context.Context, source backend.Source) error {
-	if isMissing, err := restore.IsMissing(p.output); !isMissing || p.backup.site.Promoted > 0 {
-		return err
+	if !p.isLost() || p.backup.site.Promoted > 0 {
+		return nil
 	}
 	log := repository.ReadLog(source)
 	epochs := log.Sight(ctx, history.Line{}, history.Hint{}).Epochs
@@ -416,11 +436,28 @@ func (p *inPlace) recover(ctx context.Context) (restore.RecoverResult, error) {
 	return res, err
 }
 
+// recordOnly finishes the run that has replaced a Data.fs which is in use. The new commits stay.
+func (p *inPlace) recordOnly(ctx context.Context) (any, error) {
+	res, err := p.locate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p.out.Logger().Warn("Data.fs is recovered already, and keeps the commits that were made since", "data", p.output)
+
+	res.DryRun = false
+	doc := inPlaceDocument{RecoverResult: res, IsRollback: true}
+	if err := p.record(ctx, true); err != nil {
+		return doc, err
+	}
+	return doc, p.report(ctx, doc)
+}
+
 // record backs up the recovered Data.fs, and ships that. Only a rollback gets the consent of --replaced: after the
 // recovery of the newest state, a target that has more must still refuse.
 func (p *inPlace) record(ctx context.Context, isRollback bool) error {
 	b := p.backup
 	b.base.Replaced = isRollback
+	b.expectsFull = isRollback
 
 	backup, err := b.backUpAndShip(ctx, incremental.DueFull{})
 	switch {

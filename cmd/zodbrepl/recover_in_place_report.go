@@ -42,7 +42,7 @@ func (p *inPlace) foresee(ctx context.Context) (any, error) {
 
 	since := res.LastTID
 	switch { // the real run first backs up the commits that only Data.fs has
-	case res.Newest && p.point.Latest:
+	case res.Newest && p.point.Latest, p.isInUse:
 		since = ^filestorage.TID(0)
 	case res.Newest:
 		since = max(since, res.At.TID)

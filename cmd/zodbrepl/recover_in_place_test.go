@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/browse/graph/graphtest"
 	"zodbrepl/internal/sys/crashpoint"
@@ -125,6 +126,19 @@ func TestTheSameCommandFinishesARecoveryInPlace(t *testing.T) {
 			require.Len(t, s.stored(`\.fsz$`), 2)
 		})
 	}
+}
+
+func TestTheSameCommandKeepsTheCommitsOfAServerThatStartedAfterAnInterruption(t *testing.T) {
+	s := newBadDay(t, "directory")
+	killAt(t, "recovered in place", s.undo())
+	s.upload(12, "after a reboot")
+	own := s.read(s.data)
+	s.run(5, "backup")
+
+	require.Contains(t, s.run(0, s.undo()), "keeps the commits that were made since")
+	testkit.RequireSame(t, own, s.read(s.data))
+	s.requireRecovered("-r READ")
+	require.Empty(t, s.notices())
 }
 
 // lastButOne makes the state before the last commit the good one.
@@ -245,6 +259,14 @@ func TestARecoveryInPlaceKeepsTheCommitsThatCannotBeBackedUp(t *testing.T) {
 	s.requireRecovered("-r READ")
 }
 
+func TestARecoveryInPlaceSavesTheLastCommitsOfADamagedDataFS(t *testing.T) {
+	s := newBadDay(t, "directory")
+	restoretest.Change(t, s.data, func(b []byte) []byte { b[len(s.goodData)-20] ^= 1; return b })
+	require.Contains(t, s.run(0, "recover --in-place --at latest"), "is damaged")
+	testkit.RequireSame(t, s.atLast, s.read(s.data))
+	s.run(0, "check")
+}
+
 func TestARecoveryInPlaceKeepsABlobWhoseBackupIsDamaged(t *testing.T) {
 	s := newBadDay(t, "directory")
 	s.upload(12, "the only good copy")
@@ -299,9 +321,28 @@ func TestANoticeThatNobodyWithdrawsLapses(t *testing.T) {
 }
 
 func TestAStandbyThatLagsSkipsTheUndoneCommits(t *testing.T) {
+	for _, lag := range []int{0, 1} { // before the recovery point, in commits
+		s := newBadDay(t, "directory")
+		if s.good = s.lastButOne(); lag > 0 {
+			s.good = s.last
+			s.upload(12, "undone")
+		}
+		s.run(0, s.undo())
+		s.run(0, "rejoin"+asStandby)
+		s.requireFollowing()
+	}
+}
+
+func TestARollbackGoesBackBeforeAPack(t *testing.T) {
 	s := newBadDay(t, "directory")
-	s.good = s.lastButOne()
+	g, err := fixtures.Open(s.data, fixtures.Options{NoSync: true})
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(g.Pack(s.last), g.Close()))
+	s.run(0, "backup")
+	s.run(0, "watch --once"+asStandby)
+
 	s.run(0, s.undo())
+	s.requireUndone()
 	s.run(0, "rejoin"+asStandby)
 	s.requireFollowing()
 }
