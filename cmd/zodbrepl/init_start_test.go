@@ -117,7 +117,9 @@ func TestInitSetsUpAMasterAStandbyAndTheirSuccessor(t *testing.T) {
 	require.Contains(t, h.init("b", 2, "--target BUCKET --encrypt --standby --start"), "give their recovery.key")
 	require.Contains(t, h.init("b", 2, "--target BUCKET --key a/etc/keys/writer.key --standby"), "must decrypt")
 	require.NoDirExists(t, "b/etc/keys")
-	h.init("b", 0, "--target BUCKET --key copy.key --standby --start")
+	for range 2 {
+		h.init("b", 0, "--target BUCKET --key copy.key --standby --start")
+	}
 	require.True(t, same(t, "a/Data.fs", "b/Data.fs"))
 	require.Regexp(t, `(?s)Europe/Berlin.*keep-within: 90d\n#.*prune-targets: true.*patches=yes.*b/etc/keys/recovery`,
 		h.config("b"))
@@ -158,6 +160,33 @@ func TestInitRemovesRecoveryKeyOnlyForACopy(t *testing.T) {
 	require.NoFileExists(t, left, "a repetition makes no new keys")
 	h.run(0, "backup --config a/etc/z.yaml")
 	h.requireRecovered("-r TARGET --key copy.key")
+}
+
+func TestACopyReplacesTheRecoveryKeyOfAPromotedHost(t *testing.T) {
+	h := newHosts(t)
+	h.init("a", 0, "--target TARGET --encrypt")
+	h.run(0, "backup --config a/etc/z.yaml")
+	h.copyKey()
+	h.init("b", 0, "--target TARGET --key copy.key --standby")
+	h.run(0, "watch --once --config b/etc/z.yaml")
+	h.run(3, "init -o b/etc/z.yaml --key copy.key")
+
+	h.run(0, "promote --config b/etc/z.yaml")
+	h.run(0, "init -o b/etc/z.yaml --key copy.key")
+	require.NoFileExists(t, "b/etc/keys/recovery.key")
+	h.run(0, "backup --config b/etc/z.yaml")
+	require.Regexp(t, "^OK", h.run(0, "status --config b/etc/z.yaml"))
+}
+
+func TestTheKeysOfAnAddedTargetGetTheirOwnReminder(t *testing.T) {
+	h := newHosts(t)
+	h.init("a", 0, "--target TARGET --key keys/writer.key")
+	require.Contains(t, h.init("a", 0, "--target BUCKET --encrypt"), "Copy "+site.Absolute("a/etc/keys/recovery.key"))
+	h.copyKey()
+	require.Contains(t, h.run(0, "init -o a/etc/z.yaml --key copy.key"), "was removed")
+	h.run(0, "backup --config a/etc/z.yaml")
+	h.requireRecovered("-r BUCKET --key copy.key")
+	h.requireRecovered("-r TARGET --key keys/recovery.key")
 }
 
 func TestInitStoresOnlyAnAccessKeyThatWorks(t *testing.T) {
@@ -315,6 +344,34 @@ func TestInitConvertsAHostWithItsOwnConfiguration(t *testing.T) {
 	require.Contains(t, h.config("a"), "keep: {last: 9} # ours\n")
 	require.Contains(t, h.config("a"), "prune: true")
 	require.NotContains(t, h.config("a"), "prune-targets")
+}
+
+func TestInitContinuesAfterCtrlCAndAnUnfinishedFirstShipment(t *testing.T) {
+	h := newHosts(t)
+	h.init("a", 0, "--target TARGET")
+	h.run(0, "backup --config a/etc/z.yaml")
+	entries, err := filepath.Glob(h.dir + "/log/00001-*")
+	require.NoError(t, err)
+	for _, unsent := range append(entries[1:], h.dir+"/hints") {
+		require.NoError(t, os.RemoveAll(unsent))
+	}
+
+	ctx, ctrlC := context.WithCancel(t.Context())
+	setup.Systemd.Systemctl = func(_ context.Context, args ...string) (string, error) {
+		if args[0] == "start" {
+			ctrlC()
+		}
+		return "", nil
+	}
+	var out bytes.Buffer
+	require.Equal(t, 1, reviewed(ctx, strings.Fields("zodbrepl init -o a/etc/z.yaml --start"), &out, &out))
+	require.Contains(t, out.String(), "the service is still at work")
+}
+
+func TestInitIgnoresNoOptionOfAConfiguredTarget(t *testing.T) {
+	h := newHosts(t)
+	h.init("a", 0, "--target BUCKET&keep-last=3 --encrypt")
+	require.Contains(t, h.init("a", 2, "--target BUCKET&keep-last=9 --encrypt"), "with other options")
 }
 
 func TestInitReportsAServiceThatCannotBackUp(t *testing.T) {

@@ -74,6 +74,8 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 			v.Note(OK, "", "%s has repozo backups, which the next backup continues", c.Where)
 		case c.unlogged == noBackupYet:
 			v.Note(OK, "", "%s is empty, and will get a full backup", c.Where)
+		case c.unlogged == noIncrement && i > 0:
+			v.Note(OK, "", "%s has no complete backup yet, and will get one", c.Where)
 		case c.Problem != "":
 			a.assessProblem(c)
 		case c.Standby:

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/setup/worker"
@@ -29,18 +28,10 @@ func (s *surveyor) newAccessKeyOf(target site.Address) accesskey.Key {
 	return accesskey.Key{}
 }
 
-func optionOf(target site.Address, name string) string {
-	u, err := url.Parse(target.String())
-	if err != nil {
-		return ""
-	}
-	return u.Query().Get(name)
-}
-
 // surveyWithAccess reads a target. For a bucket it tries the access key of the environment, else those that the
 // user of the database has, else one that a person types. Only a key that works is kept.
 func (s *surveyor) surveyWithAccess(ctx context.Context, db *initDatabase, target site.Address) error {
-	if !target.IsBucket || optionOf(target, "profile") != "" {
+	if !target.IsBucket || optionsOf(target).Has("profile") {
 		return s.survey(ctx, db, target).err
 	}
 	stored, isStored, _ := accesskey.Load(s.Config, target.String()) // a new key replaces one that is damaged
@@ -70,8 +61,11 @@ func (s *surveyor) surveyWithAccess(ctx context.Context, db *initDatabase, targe
 		}
 	}
 
-	for s.dialog != nil && needsOtherAccess(err) && ctx.Err() == nil {
-		fmt.Fprintln(s.dialog.out, fault.Line(err))
+	hasTriedKey := key.ID != "" || isStored
+	for ; s.dialog != nil && needsOtherAccess(err) && ctx.Err() == nil; hasTriedKey = true {
+		if hasTriedKey || errors.Is(err, fault.Absent) || errors.Is(err, fault.Unreachable) {
+			fmt.Fprintln(s.dialog.out, fault.Line(err))
+		}
 		typed, unanswered := s.askAccessKey(ctx, target, key)
 		if unanswered != nil || typed.ID == "" {
 			return cmp.Or(unanswered, err)
@@ -101,7 +95,7 @@ func (s *surveyor) tryAccessKey(ctx context.Context, db *initDatabase, target si
 // askAccessKey returns a key without an ID if the person gives up.
 func (s *surveyor) askAccessKey(ctx context.Context, target site.Address, key accesskey.Key) (_ accesskey.Key,
 	err error) {
-	key.ID, err = s.dialog.line(ctx, "Access key ID for "+target.Name+" [none]:")
+	key.ID, err = s.dialog.line(ctx, "Access key ID for "+target.Name+" (Enter gives up):")
 	if err != nil || key.ID == "" {
 		return key, err
 	}
@@ -109,7 +103,7 @@ func (s *surveyor) askAccessKey(ctx context.Context, target site.Address, key ac
 		key.Secret, err = line()
 		return err
 	})
-	if err != nil || optionOf(target, "endpoint") != "" {
+	if err != nil || optionsOf(target).Has("endpoint") {
 		return key, err
 	}
 	err = s.dialog.ask(ctx, "URL of the store ["+cmp.Or(key.Endpoint, "AWS")+"]:", func(answer string) (err error) {

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/config"
+	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 )
 
@@ -92,8 +93,11 @@ func (s *setup) newTarget(ctx context.Context, db *initDatabase, target site.Add
 
 // addTargetSteps adds the next steps for a site that runs already.
 func (s *setup) addTargetSteps() {
-	s.Here = []initStep{{"Restart the services of zodbrepl. The next backup fills a new target. See the result.",
-		[]string{s.commandOf(s.Databases[0], "status")}}}
+	instruction := "The next backup fills a new target. See the result."
+	if !service.Runs(s.Databases[0].Data) {
+		instruction = "Restart the services of zodbrepl. " + instruction
+	}
+	s.Here = []initStep{{instruction, []string{s.commandOf(s.Databases[0], "status")}}}
 	if s.Databases[0].isMaster {
 		same := s.initLine(s.added.key, s.added.targets...)
 		s.OnStandby = []initStep{{"Add the same, for after a failover.", []string{same}}}

@@ -3,6 +3,7 @@ package setup
 import (
 	"errors"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,7 +32,9 @@ func (h *host) asksForNothingNew() bool {
 		has := site.Of(st)
 		isIn := func(list []site.Address, typed string) bool {
 			a := site.Parse(typed)
-			return slices.ContainsFunc(list, a.LeadsTo) || slices.ContainsFunc(list, a.Below(st.Name).LeadsTo)
+			return slices.ContainsFunc(list, func(b site.Address) bool {
+				return (a.LeadsTo(b) || a.Below(st.Name).LeadsTo(b)) && hasOptionsOf(b, a)
+			})
 		}
 		if h.Given["repository"] && !isIn([]site.Address{has.Repository}, h.Repository) {
 			return false
@@ -45,6 +48,25 @@ func (h *host) asksForNothingNew() bool {
 		}
 	}
 	return len(h.Arguments) == 0 || hasStoragesOf(file, siteConfigsAt(h.Arguments[0]))
+}
+
+// hasOptionsOf reports whether an address has each option of a typed one.
+func hasOptionsOf(has, typed site.Address) bool {
+	options := optionsOf(has.WithoutKey())
+	for name, values := range optionsOf(typed.WithoutKey()) {
+		if !slices.Equal(options[name], values) {
+			return false
+		}
+	}
+	return keepsKey(has, typed)
+}
+
+func optionsOf(a site.Address) url.Values {
+	u, err := url.Parse(a.String())
+	if err != nil || !a.IsURL {
+		return nil
+	}
+	return u.Query()
 }
 
 // hasStoragesOf reports whether there is one site, and a configuration has each Data.fs of it.

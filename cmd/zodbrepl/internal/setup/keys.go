@@ -162,16 +162,29 @@ func (k *keyring) planConfiguredKeys() (err error) {
 	return cmp.Or(err, refuseOtherKey(k.typed, kept))
 }
 
-// configuredKeyPath returns the key of the first encrypted target, "" if there is none.
-func (k *keyring) configuredKeyPath() string {
+// configuredKeyPath returns the key of an encrypted target, "" if there is none. Of several, it returns the one that
+// belongs to --key, or else one that init keeps, or else the first.
+func (k *keyring) configuredKeyPath() (chosen string) {
 	for _, db := range k.Databases {
 		for _, target := range db.copies() {
-			if path := target.WithKey(db.configuredKey).Key; path != "" {
+			path := target.WithKey(db.configuredKey).Key
+			if k.isTypedKey(path) {
 				return path
+			}
+			if chosen == "" || filepath.Dir(path) == k.dir && filepath.Dir(chosen) != k.dir {
+				chosen = path
 			}
 		}
 	}
-	return ""
+	return chosen
+}
+
+func (k *keyring) isTypedKey(path string) bool {
+	if k.typed == nil || path == "" {
+		return false
+	}
+	key, err := encrypted.ReadKey(path)
+	return err == nil && key.ID() == k.typed.ID()
 }
 
 // movesKey reports whether the setting key is to name a file that init writes for the service: if it has none yet, if

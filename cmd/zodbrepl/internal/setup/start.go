@@ -91,7 +91,7 @@ func configOf(e units.Earlier) string {
 
 // useAccount replaces the owner of Data.fs by the user of a unit, if that names one.
 func (db *initDatabase) useAccount(e units.Earlier) error {
-	db.earlier = e
+	db.earlier = e.ForOwner(db.owner.Name)
 	if e.User == "" || e.User == db.owner.Name {
 		return nil
 	}
@@ -184,7 +184,7 @@ func (s *starter) addServiceStep() {
 	}
 	step := initStep{Instruction: "Run the service, and add it to your process manager. While it runs, the same " +
 		"init with --start tests a recovery."}
-	if s.hasStandby() {
+	if s.hasStandby() || s.restore {
 		step.Instruction = "Run the service, and add it to your process manager."
 	}
 	for _, db := range s.Databases {

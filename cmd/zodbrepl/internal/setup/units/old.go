@@ -34,7 +34,17 @@ type Earlier struct {
 	User    string   // "": not set, or there is no such unit
 	Env     []string // NAME=value, also from its files
 
-	dropIn string // that gives the same to the service; "": none is needed
+	dropIn       string // that gives the same to the service; "": none is needed
+	isAsReleased bool   // the drop-in has only the user
+}
+
+// ForOwner returns e for a database whose Data.fs belongs to a user. A released unit that runs as that user leaves
+// nothing to carry over.
+func (e Earlier) ForOwner(user string) Earlier {
+	if e.isAsReleased && e.User == user {
+		e.dropIn = ""
+	}
+	return e
 }
 
 // Survey finds the old units of some databases. It refuses one whose work the service would not continue.
@@ -138,6 +148,7 @@ func (s Systemd) earlier(ctx context.Context, database string, inUse []string) (
 	e.User, e.Env = s.accountOf(all, database)
 	if isOld && kept != nil {
 		e.dropIn = "# zodbrepl init --start has taken these settings from " + e.Unit + ".\n" + textOf(kept)
+		e.isAsReleased = len(kept) == 1 && kept[0].name == "User"
 	}
 	return e, nil
 }

@@ -127,6 +127,8 @@ func TestTheEnvironmentFileOfATimersServiceIsRead(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"AWS_REGION=eu 1"}, e.Env)
 	require.NotContains(t, h.converted(), "TRIGGER_UNIT")
+	require.Empty(t, e.ForOwner("zope").dropIn)
+	require.Contains(t, e.ForOwner("plone").dropIn, "User=zope")
 }
 
 func TestAUnitWithItsOwnOptionsIsNotReplaced(t *testing.T) {
