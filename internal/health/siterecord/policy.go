@@ -110,7 +110,7 @@ func (r record) inheritedBy(m master, own settings) rules {
 	switch {
 	case r.Lineage != m.Lineage:
 		return nil
-	case r.master != m && own.Prunes && !r.Prunes:
+	case r.master != m && own.Prunes && !r.Prunes && len(r.Keep) > 0: // it has spared this target
 		return rules{keepLast: all}.beyond(own.Keep)
 	case r.master != m:
 		return r.retained().beyond(own.Keep)

@@ -36,14 +36,15 @@ func TestANewMasterKeepsLongerRulesUntilAPersonChangesThem(t *testing.T) {
 	first, second := master{"l", 1, "a"}, master{"l", 2, "b"}
 	for name, c := range map[string]struct {
 		writer               master
-		keep, inherited, own string // keep is "" if the writer did not prune
+		keep, inherited, own string // keep begins with "off" if the writer did not prune
 		want                 string
 	}{
 		"a raised policy":           {first, "within=90d monthly=12", "", "within=14d monthly=24", "within=90d"},
 		"a rule that is missing":    {first, "within=2w yearly=-1", "", "within=14d", "yearly=-1"},
 		"a month is over 30 days":   {first, "within=1mo", "", "within=30d", "within=1m"},
 		"from two masters":          {first, "daily=7", "yearly=5", "daily=3", "daily=7 yearly=5"},
-		"a target that nobody cut":  {first, "", "", "within=14d", "last=-1"},
+		"a target that was spared":  {first, "off within=7d", "", "within=14d", "last=-1"},
+		"a site without a policy":   {first, "off", "", "within=14d", ""},
 		"everything is kept anyway": {first, "within=90d", "", "last=-1", ""},
 		"another history":           {master{"x", 1, "a"}, "within=90d", "", "within=14d", ""},
 		"the master's own change":   {second, "within=90d", "", "within=14d", ""},
@@ -52,8 +53,9 @@ func TestANewMasterKeepsLongerRulesUntilAPersonChangesThem(t *testing.T) {
 		"a first policy":            {second, "within=14d", "last=-1", "within=20d", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
+			keep, isOff := strings.CutPrefix(c.keep, "off")
 			old := record{master: c.writer, Inherited: parseRules(c.inherited),
-				settings: settings{Keep: parseRules(c.keep), Prunes: c.keep != ""}}
+				settings: settings{Keep: parseRules(keep), Prunes: !isOff}}
 			got, err := old.inheritedBy(second, settings{Keep: parseRules(c.own), Prunes: true}).parse()
 			require.NoError(t, err)
 			want, err := parseRules(c.want).parse()
