@@ -177,7 +177,7 @@ func (s *offsite) requireNoSecret() {
 
 // requireNoPlainText searches everything that the commands have stored, compressed files too.
 func (s *offsite) requireNoPlainText() {
-	markers := regexp.MustCompile(`/(zodbrepl\.(bucket|encrypted|fence|probe)|hints|log/99999-0+)$`)
+	markers := regexp.MustCompile(`/(zodbrepl\.(bucket|encrypted|fence|locked|probe)|hints|log/99999-0+)$`)
 	read := s.read
 	if s.bucket != nil {
 		read = s.bucket.Get
