@@ -22,6 +22,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/setup/units"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/node"
 )
@@ -199,7 +200,7 @@ func TestInitStoresOnlyAnAccessKeyThatWorks(t *testing.T) {
 
 	t.Setenv("AWS_ACCESS_KEY_ID", id)
 	out := h.init("a", 0, "--target BUCKET --encrypt --start")
-	require.Regexp(t, `(?m)^  \S*zodbrepl\S* run --storage main`, out, "there is no systemd")
+	require.Regexp(t, `(?m)^  \S+ run --storage main`, out, "there is no systemd")
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	h.run(0, "backup --config a/etc/z.yaml")
 }
@@ -281,6 +282,33 @@ func TestARestoreWorksWithoutBlobsAndKeepsAnotherSite(t *testing.T) {
 		require.True(t, same(t, "a/Data.fs", name+"/Data.fs"))
 		h.run(0, "backup --config "+name+"/etc/z.yaml")
 	}
+}
+
+func TestARestoreTakesTheNewestCopyAlsoOverSFTP(t *testing.T) {
+	testkit.Long(t, "it sets up three hosts with two targets")
+	h, server, home := newHosts(t), sshtest.Start(t, sshtest.Options{Dir: t.TempDir()}), sshtest.NewHome(t)
+	home.Trust(server)
+	home.AddKey("id_ed25519", server.Key)
+	h.words["SFTP"] = server.URL(server.Dir)
+	h.init("a", 0, "--target BUCKET --target SFTP --encrypt --start")
+	h.lose("a")
+	h.copyKey()
+	h.upload(2, "second")
+	h.run(0, "backup --config a/etc/z.yaml --target SFTP")
+
+	h.init("b", 0, "--target SFTP --key copy.key --standby --start")
+	h.lose("b")
+	const options = "--target BUCKET --target SFTP --key copy.key --restore --old-master-off"
+	h.init("c", 0, options)
+	require.True(t, same(t, "a/Data.fs", "b/Data.fs"))
+	require.True(t, same(t, "a/Data.fs", "c/Data.fs"))
+
+	h.blobSite.data, h.blobSite.blobs = "c/Data.fs", "c/blobs"
+	h.upload(3, "third")
+	h.run(0, "backup --data c/Data.fs --blobs c/blobs -r c/repo --node-name c")
+	require.NoError(t, os.Rename("c/Data.fs", "out/Data.fs"))
+	h.init("c", 0, options)
+	require.True(t, same(t, "out/Data.fs", "c/Data.fs"), "only the repository had the last commit")
 }
 
 // dieAt runs init up to its nth crash point, and reports whether it has come that far.

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/setup/worker"
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -42,24 +43,25 @@ func (r restorer) awaitOldMaster(ctx context.Context) error {
 		if !r.restore || r.hasTakenOver(ctx, db) {
 			continue
 		}
-		before, _ := r.followedOf(ctx, db)
-		found, err := r.lookForMaster(ctx, db, !r.isOldMasterOff)
-		if err != nil {
-			return err
-		}
-		if found.Site.Master != siterecord.Gone && !r.isOldMasterOff {
-			if err := r.askIfOff(ctx, found.Site); err != nil {
+		for _, target := range db.copies() {
+			found, err := r.lookForMaster(ctx, db, target, !r.isOldMasterOff)
+			if err != nil {
 				return err
 			}
+			if found.HasBackups && found.Site.Master != siterecord.Gone && !r.isOldMasterOff {
+				if err := r.askIfOff(ctx, found.Site); err != nil {
+					return err
+				}
+			}
 		}
-		r.surveys[before.Name] = survey{Contents: found}
 	}
 	return nil
 }
 
-// lookForMaster reads the followed target again, and refuses if the master is alive, or was active since the survey.
-func (r restorer) lookForMaster(ctx context.Context, db *initDatabase, watch bool) (worker.Contents, error) {
-	target, before := r.followedOf(ctx, db)
+// lookForMaster reads a target again, and refuses if the master is alive, or was active since the survey.
+func (r restorer) lookForMaster(ctx context.Context, db *initDatabase, target site.Address, watch bool) (
+	worker.Contents, error) {
+	before := r.survey(ctx, db, target)
 	tell, end := r.progress("waiting")
 	defer end()
 	now, err := worker.Survey(ctx, db.account(), worker.SurveyTask{Target: r.reach(db, target), Watch: watch}, tell)
@@ -104,17 +106,17 @@ func (r restorer) recoverDatabases(ctx context.Context) error {
 			continue
 		}
 
-		target, _ := r.followedOf(ctx, db)
-		words := []string{"recover", "--at", "latest", "--output", db.Data}
-		if len(db.copies()) == 1 && isUnused(db.Repository, db.owner) { // otherwise recover finds the newest copy
-			words = append(words, "--repository", target.WithoutKey().String())
+		source, err := r.newestCopy(ctx, db)
+		if err != nil {
+			return err
 		}
-		var key []byte
-		if held := r.keys.decrypting(); held != nil {
-			key, words = held.text, append(words, "--key", worker.KeyPath)
+		from := site.Parse(source.Address)
+		words := []string{"recover", "--at", "latest", "--output", db.Data, "--repository", from.String()}
+		if source.Key != nil {
+			words = append(words, "--key", worker.KeyPath)
 		}
-		r.say("recover", "%s from %s", db.Data, target.Name)
-		out, err := r.runFor(ctx, db, key, words...)
+		r.say("recover", "%s from %s", db.Data, from.Name)
+		out, err := r.runFor(ctx, db, source.Key, words...)
 		if err != nil {
 			return err
 		}
@@ -129,6 +131,30 @@ func (r restorer) recoverDatabases(ctx context.Context) error {
 		return err
 	}
 	return r.refuseActiveMaster(ctx) // the preflight would take its new commits for a divergence
+}
+
+// newestCopy returns the copy to recover from. That is the repository if only the disk with Data.fs was lost.
+func (r restorer) newestCopy(ctx context.Context, db *initDatabase) (worker.Target, error) {
+	r.keys.opening = r.keys.decrypting()
+	var copies []worker.Target
+	if !isUnused(db.Repository, db.owner) {
+		copies = append(copies, worker.Target{Address: db.Repository})
+	}
+	for _, target := range db.copies() {
+		copies = append(copies, r.reach(db, target))
+	}
+	if len(copies) == 1 {
+		return copies[0], nil
+	}
+
+	i, err := worker.Newest(ctx, db.account(), copies)
+	if err != nil {
+		return worker.Target{}, err
+	}
+	if i < 0 || i >= len(copies) {
+		return worker.Target{}, fault.New(nil, "init: the user %s has chosen no copy", db.account().Name())
+	}
+	return copies[i], nil
 }
 
 // makeBlobDirectories creates the blob directory of a recovered site that has no blob, as its server would.
@@ -151,9 +177,11 @@ func (r restorer) refuseActiveMaster(ctx context.Context) error {
 		if !r.restore || r.hasTakenOver(ctx, db) {
 			continue
 		}
-		if _, err := r.lookForMaster(ctx, db, false); err != nil {
-			return fault.New(nil, "").Because(err).
-				Keeping("the targets are unchanged; %s is only a copy, so start no server on it", db.Data)
+		for _, target := range db.copies() {
+			if _, err := r.lookForMaster(ctx, db, target, false); err != nil {
+				return fault.New(nil, "").Because(err).
+					Keeping("the targets are unchanged; %s is only a copy, so start no server on it", db.Data)
+			}
 		}
 	}
 	return nil

@@ -1,9 +1,9 @@
 // Package worker does the work of init that belongs to the user of a database. Only a process of that user has his
 // access keys, his SSH keys and his rights on a file server, and so shows what the service will be able to do.
 //
-// [Account.Output] runs a command of this program. [Survey], [Trial] and [TestAlerts] are no commands: each starts a
-// child that calls [Serve], gets its request on standard input, and answers with lines of JSON. Secrets reach a child
-// through pipes, never through its command line or a file.
+// [Account.Output] runs a command of this program. [Survey], [Newest], [Trial] and [TestAlerts] are no commands: each
+// starts a child that calls [Serve], gets its request on standard input, and answers with lines of JSON. Secrets reach
+// a child through pipes, never through its command line or a file.
 package worker
 
 import (

@@ -23,6 +23,7 @@ const Word = "init-worker"
 // request has one task.
 type request struct {
 	Survey *SurveyTask `json:",omitempty"`
+	Newest *newestTask `json:",omitempty"`
 	Trial  *TrialTask  `json:",omitempty"`
 	Alerts *AlertsTask `json:",omitempty"`
 }
@@ -154,6 +155,8 @@ func (r request) do(ctx context.Context, tell func(Event)) (any, error) {
 	switch {
 	case r.Survey != nil:
 		return r.Survey.do(ctx, tell)
+	case r.Newest != nil:
+		return r.Newest.do(ctx)
 	case r.Trial != nil:
 		return r.Trial.do(ctx, tell)
 	case r.Alerts != nil:

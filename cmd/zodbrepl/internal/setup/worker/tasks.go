@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"log/slog"
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
@@ -111,6 +112,44 @@ func (t *SurveyTask) do(ctx context.Context, tell func(Event)) (c Contents, err 
 func isMissing(dir string) bool {
 	_, err := backend.Dir(dir).List(context.Background(), "")
 	return errors.Is(err, fs.ErrNotExist)
+}
+
+type newestTask struct{ Copies []Target }
+
+// Newest returns the index of the copy whose newest recovery point continues those of all others. The copies that are
+// handed a key have the same one.
+func Newest(ctx context.Context, a Account, copies []Target) (int, error) {
+	var task newestTask
+	var key []byte
+	for _, c := range copies {
+		task.Copies = append(task.Copies, c.handed())
+		if c.Key != nil {
+			key = c.Key
+		}
+	}
+	return call[int](ctx, a, key, request{Newest: &task}, nil)
+}
+
+func (t *newestTask) do(ctx context.Context) (int, error) {
+	var used []*catalog.Copy
+	index := map[*catalog.Copy]int{}
+	for i, target := range t.Copies {
+		place, err := target.open(transport.Options{MayBegin: true})
+		if err != nil {
+			return 0, err
+		}
+		defer place.Close()
+
+		c, err := catalog.Examine(ctx, place)
+		if err != nil {
+			return 0, err
+		}
+		if c != nil {
+			used, index[c] = append(used, c), i
+		}
+	}
+	best, err := catalog.Newest(ctx, used, slog.New(slog.DiscardHandler))
+	return index[best], err
 }
 
 // TrialTask asks for a trial recovery.
