@@ -138,6 +138,10 @@ var masked = []string{"getty-static.service", "console-getty.service", "systemd-
 	"proc-sys-fs-binfmt_misc.automount", "sys-kernel-debug.mount", "sys-kernel-tracing.mount",
 	"sys-kernel-config.mount", "sys-fs-fuse-connections.mount", "dev-hugepages.mount"}
 
+// noCloud is in the environment of every command, login and unit, so that none asks a cloud's metadata address for
+// an access key.
+const noCloud = "AWS_EC2_METADATA_DISABLED=true"
+
 // Add returns a new machine whose power is off. Its address is 10.77.0.1 for the first one, and so on; every machine
 // of the switch is in /etc/hosts by its name.
 func (l *LAN) Add(name string) *Machine {
@@ -159,6 +163,8 @@ func (l *LAN) Add(name string) *Machine {
 	m.Write("/etc/machine-id", fmt.Sprintf("%032x\n", len(l.machines)), 0o444)
 	m.Write("/etc/fstab", "", 0o644)
 	m.Write("/etc/crypttab", "", 0o644)
+	m.Write("/etc/environment", noCloud+"\n", 0o644)
+	m.Write("/etc/systemd/system.conf.d/machine.conf", "[Manager]\nDefaultEnvironment="+noCloud+"\n", 0o644)
 	for _, unit := range masked {
 		require.NoError(l.t, os.Symlink("/dev/null", filepath.Join(m.dir, "files/etc/systemd/system", unit)))
 	}
@@ -268,7 +274,8 @@ func (m *Machine) Command(name string, args ...string) *exec.Cmd {
 	m.lan.t.Helper()
 	require.NotNil(m.lan.t, m.init, "%s is off", m.Name)
 	cmd := exec.Command("nsenter", append([]string{"-t", fmt.Sprint(m.init.Process.Pid), "-a", name}, args...)...)
-	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C"}
+	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C",
+		noCloud}
 	return cmd
 }
 
