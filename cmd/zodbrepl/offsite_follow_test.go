@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -130,7 +128,8 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 	}
 }
 
-func TestTheRunbookForTheLossOfAllHostsEndsWithBackups(t *testing.T) {
+// These are the steps of init --restore, for a site that does not use the service.
+func TestSingleCommandsReplaceAllLostHosts(t *testing.T) {
 	s := newOffsite(t, "encrypted bucket")
 	s.run(0, "backup A -r repo --target WRITE --node-name lost")
 	want := s.read(s.data)
@@ -139,14 +138,10 @@ func TestTheRunbookForTheLossOfAllHostsEndsWithBackups(t *testing.T) {
 	t.Setenv("ZODBREPL_CONFIG", site.Absolute("site.yaml"))
 	require.NoError(t, os.WriteFile("site.yaml", nil, 0o600))
 	require.NoError(t, os.Remove("keys/writer.key"))
-	_, page, _ := strings.Cut(string(s.read(sources+"/docs/guide.md")), "## All hosts are lost")
-	page, _, _ = strings.Cut(page, "\n## ")
-	page = strings.NewReplacer("\\\n", "", "/etc/zodbrepl/", "", "/srv/zeo/etc/zeo.conf", "zeo.conf -r repo",
-		"'s3://acme-backup/plone?patches=yes'", "TARGET", "s3://acme-backup/plone", "TARGET",
-		"/srv/zeo", "a").Replace(page)
-	for _, m := range regexp.MustCompile(`(?m)^ +zodbrepl (.*)`).FindAllStringSubmatch(page, -1) {
-		s.run(0, m[1])
-	}
+	s.run(0, "init zeo.conf -r repo --target TARGET --key keys/recovery.key")
+	s.run(0, "recover --storage main -r TARGET --at latest -o a/Data.fs")
+	s.run(0, "backup --adopt")
+	s.run(0, "keygen --recovery-key keys/recovery.key -o keys")
 	require.Equal(t, want, s.read(s.data))
 	s.upload(2, "second")
 	s.run(0, "backup")

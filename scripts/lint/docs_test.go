@@ -12,6 +12,7 @@ import (
 
 const (
 	readme      = "../../README.md"
+	guide       = "../../docs/guide.md"
 	manualIndex = "../../docs/README.md"
 )
 

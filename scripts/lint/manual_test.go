@@ -13,9 +13,35 @@ import (
 )
 
 func TestAUsualSiteHasLittleToRead(t *testing.T) {
-	assert.LessOrEqual(t, len(strings.Fields(readPage(t, "../../docs/guide.md"))), 2500, "the words of the guide")
+	assert.LessOrEqual(t, len(strings.Fields(readPage(t, guide))), 1800, "the words of the guide")
 	assert.LessOrEqual(t, strings.Count(readPage(t, readme), "\n"), 160, "the lines of the README")
 	assert.Equal(t, []string{"the-guide", "tasks", "reference"}, anchorsOf(readPage(t, manualIndex))[1:])
+}
+
+// make hosts runs each command of the guide, as root. None of them edits a file or manages a unit of zodbrepl.
+func TestTheGuideNeedsFewCommandsAndOneUser(t *testing.T) {
+	_, sections, _ := strings.Cut(readPage(t, guide), "\n## Back up one host")
+	var (
+		marker    = regexp.MustCompile(`^<!-- run as root on \w+ -->$`)
+		permitted = regexp.MustCompile(`^(zodbrepl |apt install |export AWS_|systemctl [a-z -]+ zeo$)`)
+	)
+
+	commands, isRun := 0, false
+	for line := range strings.Lines(sections) {
+		text := strings.TrimSpace(line)
+		switch {
+		case text == "" || strings.HasPrefix(text, "#>"):
+		case strings.HasPrefix(line, "    "):
+			commands++
+			assert.True(t, isRun, "no test runs this as root: %s", text)
+			assert.Regexp(t, permitted, text)
+		default:
+			isRun = marker.MatchString(text)
+		}
+	}
+	assert.Positive(t, commands)
+	assert.LessOrEqual(t, commands, 30, "the command lines of the guide")
+	assert.NotRegexp(t, "(?i)zodbrepl\\.yaml|as `zope`|\\b(su|sudo|ignore)\\b", sections)
 }
 
 func TestTheLinksOfThePagesWorkInThePackage(t *testing.T) {

@@ -24,6 +24,7 @@ func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 	s.try("The standby")
 	s.try("Is it well?")
 	s.kill("bms2")
+	s.boot("bms2")
 	s.try("The standby is down")
 	s.try("Health over HTTP")
 	s.commits("bms1")
@@ -38,8 +39,9 @@ func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 
 	// Somebody starts ZEO on the standby.
 	s.follows("bms2", "bms1")
-	s.ok("bms2", "zope", "systemctl stop zodbrepl-watch@main && systemctl start zeo")
+	s.ok("bms2", "zope", "systemctl stop zodbrepl@main && systemctl start zeo")
 	s.commits("bms2")
+	s.ok("bms2", "zope", "systemctl start zodbrepl@main")
 	s.try("Divergence")
 	require.True(t, s.bytes("bms1") == s.bytes("bms2"))
 
@@ -48,19 +50,22 @@ func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 	s.try("Failover: the master is lost")
 	require.FileExists(t, s.path("bms2", "srv/zeo/fenced"), "the hook of the configuration has run")
 	s.commits("bms2")
+	s.backedUp("bms2", "/mnt/zodb")
+	s.boot("bms1")
 	s.try("The former master comes back")
 	s.follows("bms1", "bms2")
 }
 
 const acceptsHandover, startsZEO = "accept-handover: true", "exec: systemctl start zeo"
 
-// The planned exchange through a directory that both hosts see, while a live backup runs.
+// The planned exchange through a directory that both hosts see.
 func TestTheRunbookOfTheExchangeInASharedDirectory(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "bms1", "bms2")
 	s.configuredAsInTheREADME(acceptsHandover, startsZEO)
 	s.create("bms1")
-	s.ok("bms1", "zope", "zodbrepl backup && systemctl start zeo zodbrepl-live@main")
+	s.ok("bms1", "zope", "zodbrepl backup && systemctl start zeo zodbrepl@main")
+	s.try("The standby")
 	s.commits("bms1")
 	s.try("Planned exchange (handover)")
 	s.commits("bms2")
@@ -80,12 +85,12 @@ func TestTheRunbookOfTheExchange(t *testing.T) {
 	for _, host := range []string{"bms1", "bms2"} {
 		s.ok(host, "root", "install -d -o zope -g zope /var/backups/zodb")
 	}
-	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship "+
-		"sftp://zope@bms2/var/backups/zodb")
+	s.ok("bms1", "zope", "zodbrepl backup && systemctl start zodbrepl@main")
+	s.try("The standby")
 	s.commits("bms1")
 	s.try("Planned exchange (handover)")
-	s.follows("bms1", "bms2")
 	s.commits("bms2")
+	s.follows("bms1", "bms2")
 }
 
 // Two standbys of one master are both promoted while neither sees the other, and clients write to both.
@@ -105,12 +110,12 @@ func TestTheRunbookOfASplitBrain(t *testing.T) {
 		s.commits(host)
 	}
 	s.ok("bms1", "zope", "mv /mnt/away /mnt/zodb")
+	s.set("bms1", "repository", "/mnt/one")
+	s.set("bms2", "from", "/mnt/one")
 	s.try("Split brain: both were promoted")
 	require.True(t, s.bytes("bms1") == s.bytes("bms2"))
 	s.commits("bms1")
-	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /mnt/one")
-	s.ok("bms2", "zope", "zodbrepl watch --once --from /mnt/one --data /srv/zeo/Data.fs")
-	require.True(t, s.bytes("bms1") == s.bytes("bms2"))
+	s.follows("bms2", "bms1")
 }
 
 // exchanged lets each of two hosts play the part of the other.
@@ -130,30 +135,34 @@ func TestTheRunbooksOfSFTP(t *testing.T) {
 	s.ok("bms1", "zope", preflight+"-r /var/backups/zodb --target sftp://bms2/increments")
 	s.ok("bms1", "zope", "zodbrepl ship -r /var/backups/zodb --to sftp://bms2/increments")
 	s.ok("bms2", "zope", preflight+"--from /srv/zodbship/increments")
-	backup := func(master, to string) {
-		t.Helper()
-		for range 2 {
-			s.commits(master)
-			s.ok(master, "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /srv/zodbship/increments --ship sftp://"+to+
-				"/increments")
-			s.follows(to, master)
-		}
-	}
+	s.set("bms1", "repository", "/var/backups/zodb")
+	s.set("bms1", "targets", "[sftp://bms2/increments]")
+	s.set("bms2", "targets", "[sftp://bms1/increments]")
+	s.ok("bms1", "root", "systemctl start zodbrepl@main")
+	s.try("The standby")
 
-	s.try("Failover and failback over SFTP")
-	s.commits("bms1") // which are lost
-	s.kill("bms1")
+	s.loses("bms1")
 	s.try("bms1 is lost")
 	s.commits("bms2")
 	s.boot("bms1")
 	s.try("bms1 returns")
-	backup("bms2", "bms1")
+	s.set("bms1", "repository", "/srv/zodbship/increments")
+	s.replicates("bms2", "bms1")
 	s.try("bms1 gets the role back")
-	backup("bms1", "bms2")
+	s.replicates("bms1", "bms2")
 	s.try("bms1 gets the role back", exchanged...)
-	backup("bms2", "bms1")
+	s.replicates("bms2", "bms1")
+
+	// This master backs up its lost commits into the directory that it is going to follow.
+	s.loses("bms2")
+	s.try("bms1 is lost", exchanged...)
+	s.commits("bms1")
+	s.boot("bms2")
+	s.try("bms1 returns", exchanged...)
+	s.replicates("bms1", "bms2")
 
 	for host := range s.hosts {
+		s.ok(host, "root", "systemctl stop zodbrepl@main")
 		fulls, err := filepath.Glob(s.path(host, "srv/zodbship/increments/*.fsz"))
 		require.NoError(t, err)
 		require.Len(t, fulls, 1, "everything continued with deltas")
@@ -175,17 +184,11 @@ func TestTheRunbooksOfPulling(t *testing.T) {
 	s.ok("bms2", "root", "install -d -o zope -g zope /var/backups/zodb")
 	s.try("The account on bms1 (pull)")
 	s.try("The account on bms1 (pull)", exchanged...)
-	follow := "zodbrepl watch --once --data /srv/zeo/Data.fs --from sftp://zodbread@"
-	s.ok("bms2", "zope", follow+"bms1/zodb")
-	s.commits("bms1") // which are lost
-	s.kill("bms1")
+	s.try("The standby")
+	s.loses("bms1")
 	s.boot("bms1")
 	s.try("With accounts that can only read")
-	require.True(t, s.bytes("bms1") == s.bytes("bms2"))
-	s.commits("bms1")
-	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb")
-	s.ok("bms2", "zope", follow+"bms1/zodb")
-	require.True(t, s.bytes("bms1") == s.bytes("bms2"))
+	s.replicates("bms1", "bms2")
 }
 
 func TestTheRunbooksOfACascade(t *testing.T) {
@@ -200,20 +203,24 @@ func TestTheRunbooksOfACascade(t *testing.T) {
 	s.try("The account on bms2 (push)", "bms1", "bms3", "bms2", "bms1")
 	s.mayShip("bms1", "bms3")
 	s.mayShip("bms3", "bms2")
-	s.try("Failover and failback over SFTP")
+	s.mayShip("bms2", "bms1")
+	s.set("bms1", "repository", "/var/backups/zodb")
+	s.set("bms1", "targets", "[sftp://bms2/increments]")
+	s.set("bms2", "targets", "[sftp://bms1/increments, sftp://bms3/increments]")
+	s.set("bms3", "targets", "[sftp://bms1/increments, sftp://bms2/increments]")
+	s.ok("bms1", "zope", "zodbrepl backup && systemctl start zodbrepl@main")
+	s.try("The standby")
 	s.try("Cascade: a third host")
-	s.commits("bms1") // which are lost
-	s.kill("bms1")
+	s.try("The standby", "bms2", "bms3")
+
+	s.loses("bms1")
 	s.try("bms2 is promoted, and bms3 follows it")
-	s.commits("bms2") // which are lost
-	s.kill("bms2")
+	s.loses("bms2")
+	s.try("bms3 is promoted")
 	s.boot("bms1")
 	s.boot("bms2")
-	s.try("bms3 is promoted, and both others return")
-	s.commits("bms3")
-	s.ok("bms3", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /srv/zodbship/increments "+
-		"--ship sftp://bms1/increments --ship sftp://bms2/increments")
-	s.follows("bms1", "bms3")
+	s.try("Both others return")
+	s.replicates("bms3", "bms1")
 	s.follows("bms2", "bms3")
 }
 

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// site is the hosts of the runbooks. Each has its own /srv, /home, /var/backups, /usr/local/bin and /etc, an SSH
-// server, and the user zope, who runs ZEO and zodbrepl; /mnt is one directory that all see. ZEO is the real one, under
-// a systemctl that knows as much as the runbooks need.
+// site is the hosts of the runbooks. Each has its own /srv, /home, /var/backups, /usr/local/bin, /etc and /run, an
+// SSH server, and the user zope, who runs ZEO and zodbrepl; /mnt is one directory that all see. ZEO is the real one,
+// under a systemctl that knows as much as the runbooks need.
 type site struct {
 	t      *testing.T
 	hosts  map[string]*node
@@ -30,7 +30,7 @@ run=/srv/units
 verb=$1
 shift
 case $verb in
-daemon-reload) exit 0 ;;
+daemon-reload | show) exit 0 ;;
 reload) exec kill -HUP "$(cat $run/$1.pid)" ;;
 restart) "$0" stop "$@"; verb=start ;;
 esac
@@ -44,6 +44,7 @@ as_zope() {
 	[ "$(id -u)" = 0 ] || exec "$@"
 	exec setpriv --reuid zope --regid zope --init-groups "$@"
 }
+started() { (umask 0; echo $1 >$run/$unit.pid); }
 exec_start() {
 	file=/etc/systemd/system/$(echo $1 | sed 's/@.*/@/').service
 	echo "umask $(sed -n s/^UMask=//p $file); exec $(sed -n "s/%i/${1#*@}/; s/^ExecStart=//p" $file)"
@@ -62,20 +63,15 @@ for unit; do
 	case $verb:$unit in
 	start:zeo)
 		(as_zope setsid @PYTHON@ -m ZEO.runzeo -a /srv/zeo/sock -f /srv/zeo/Data.fs) >>$run/log 2>&1 </dev/null &
-		echo $! >$run/$unit.pid
+		started $!
 		for i in $(seq 600); do
 			[ "$(cat /srv/zeo/Data.fs.lock 2>/dev/null | tr -d ' ')" = $! ] && break
 			sleep 0.05
 		done
 		;;
-	start:zodbrepl-watch@* | start:zodbrepl-live@*)
+	start:zodbrepl@*)
 		(as_zope setsid sh -c "$(exec_start $unit)") >>$run/log 2>&1 </dev/null &
-		echo $! >$run/$unit.pid
-		;;
-	start:zodbrepl-backup.timer)
-		loop="while :; do ($(exec_start zodbrepl-backup)); sleep 1; done"
-		(as_zope setsid sh -c "$loop") >>$run/log 2>&1 </dev/null &
-		echo $! >$run/$unit.pid
+		started $!
 		;;
 	esac
 done
@@ -85,7 +81,7 @@ done
 const enter = `#!/bin/sh
 set -e
 hostname @HOST@
-for dir in srv home var/backups usr/local/bin etc; do mount --bind @ROOT@/$dir /$dir; done
+for dir in srv home var/backups usr/local/bin etc run; do mount --bind @ROOT@/$dir /$dir; done
 mount --bind @SHARED@ /mnt
 case @PREFIX@ in
 /root/*) # of Python, which zope needs for ZEO
@@ -141,9 +137,21 @@ func newSite(t *testing.T, names ...string) *site {
 	for _, name := range names {
 		s.install(name, shared, known)
 	}
+	t.Cleanup(s.explainFailure)
 	s.ok(names[0], "root", "chown zope:zope /mnt")
 	s.ok(names[0], "zope", "mkdir /mnt/zodb")
 	return s
+}
+
+// explainFailure logs the output of the units if the test has failed.
+func (s *site) explainFailure() {
+	if !s.t.Failed() {
+		return
+	}
+	for host := range s.hosts {
+		r := s.sh(host, "zope", "zodbrepl status; grep -v -e ZEO. -e ^--- /srv/units/log")
+		s.t.Logf("%s:\n%s", host, r.stdout)
+	}
 }
 
 // path returns where a path of a host is on this machine.
@@ -154,7 +162,7 @@ func (s *site) install(name, shared, known string) {
 	s.t.Helper()
 	n, fs := s.hosts[name], s.path(name, "")
 	for _, d := range []string{"srv/zeo", "srv/units", "home", "var/backups", "usr/local/bin", "etc/ssh/sshd_config.d",
-		"etc/systemd/system", "python"} {
+		"etc/systemd/system", "run/systemd/system", "run/sshd", "python"} {
 		mkdir(s.t, fs, d)
 	}
 	real, err := filepath.EvalSymlinks(s.python)
@@ -174,13 +182,21 @@ func (s *site) install(name, shared, known string) {
 		"/etc/alternatives", "/etc/ld.so.cache", "/etc/localtime", fs)
 	must(s.t, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", fs+"/etc/ssh/ssh_host_ed25519_key")
 	s.ok(name, "root", `touch /etc/shadow && pwconv && chmod 777 /srv/units &&
+		install -m 666 /dev/null /srv/units/log &&
 		useradd --system --create-home --home-dir /home/zope --shell /bin/sh zope &&
 		usermod -p '*' zope && chown zope:zope /srv/zeo`)
-	s.boot(name)
+	s.serveSSH(name)
 }
 
-// boot starts the SSH server of a host.
+// boot starts a host that was killed, with its service.
 func (s *site) boot(host string) {
+	s.t.Helper()
+	s.serveSSH(host)
+	s.ok(host, "root", "rm -f /srv/units/*.pid; systemctl start zodbrepl@main")
+}
+
+// serveSSH starts the SSH server of a host.
+func (s *site) serveSSH(host string) {
 	s.t.Helper()
 	root := *s.hosts[host]
 	root.enter = s.as(host, "root")
@@ -224,13 +240,13 @@ func (s *site) ok(host, user, command string) {
 	require.Zero(s.t, r.code, "%s on %s: %s: %s", user, host, command, r.stdout)
 }
 
-// configured installs the units on all hosts, and a configuration: one repository, and other settings.
+// configured installs the service on all hosts, and a configuration: one repository, and other settings.
 func (s *site) configured(repository string, more ...string) {
 	s.t.Helper()
 	lines := append([]string{"data: /srv/zeo/Data.fs", "repository: " + repository, "from: " + repository,
 		"interval: 200ms"}, more...)
 	for host := range s.hosts {
-		s.ok(host, "root", "install -m 644 scripts/systemd/zodbrepl-* /etc/systemd/system/ && umask 022 && "+
+		s.ok(host, "root", "install -m 644 scripts/systemd/zodbrepl@* /etc/systemd/system/ && umask 022 && "+
 			"mkdir /etc/zodbrepl && cat >/etc/zodbrepl/zodbrepl.yaml <<'END'\nstorages:\n  main:\n    "+
 			strings.Join(lines, "\n    ")+"\nEND\n")
 	}
@@ -310,6 +326,29 @@ func (s *site) bytes(host string) string {
 func (s *site) follows(host, master string) {
 	s.t.Helper()
 	until(s.t, host+" has all that "+master+" has", func() bool { return s.bytes(host) == s.bytes(master) })
+}
+
+// replicates commits on a master, and waits until its standby has that.
+func (s *site) replicates(master, standby string) {
+	s.t.Helper()
+	s.commits(master)
+	s.follows(standby, master)
+}
+
+// backedUp waits until a copy has all commits of a master.
+func (s *site) backedUp(master, copy string) {
+	s.t.Helper()
+	until(s.t, copy+" has everything", func() bool {
+		return strings.Contains(s.sh(master, "zope", "zodbrepl status").stdout, copy+": has everything")
+	})
+}
+
+// loses kills a master that has commits which are in no backup.
+func (s *site) loses(master string) {
+	s.t.Helper()
+	s.ok(master, "root", "systemctl stop zodbrepl@main")
+	s.commits(master)
+	s.kill(master)
 }
 
 // kill is the end of a host.

@@ -36,15 +36,16 @@ func TestThePairOfTheREADMESurvivesItsShare(t *testing.T) {
 		s.replicates()
 
 		s.now("the master is cut off, and loses its power")
-		s.bms2.OK("systemctl kill -s STOP zodbrepl-watch@main") // so the promotion has to read these commits
+		s.bms2.OK("systemctl kill -s STOP zodbrepl@main") // so the promotion has to read these commits
 		s.deliver()
 		delivered := s.database(s.bms1)
 		s.bms1.Cable(false)
 		s.commit(s.bms1, "plain")
 		s.bms1.Cut()
-		s.bms2.OK("systemctl kill -s KILL zodbrepl-watch@main; systemctl stop zodbrepl-watch@main")
+		s.bms2.OK("systemctl kill -s KILL zodbrepl@main; systemctl stop zodbrepl@main")
 		s.runbook("Failover: the master is lost")
 		s.follow(promotion)
+		s.bms2.OK("systemctl start zodbrepl@main")
 		require.Equal(s.t, delivered, s.database(s.bms2))
 
 		s.commit(s.bms2, "blob plain")
@@ -69,7 +70,7 @@ func TestAStandbyThatDiesAfterAVerifyDelaysNoShipment(t *testing.T) {
 	s.until(s.nas, "ls /export/log/00001-0000000002")
 	s.deliver()
 	s.now("delivered")
-	require.NotContains(t, s.bms1.OK("journalctl -u zodbrepl-live@main"), "commits are")
+	require.NotContains(t, s.bms1.OK("journalctl -u zodbrepl@main"), "commits are")
 }
 
 func (s *site) replicates() {
@@ -130,7 +131,7 @@ func (s *site) beginJournal() {
 // deliversWithoutStandby verifies that the master does not wait for a standby that vanishes.
 func (s *site) deliversWithoutStandby(vanish func()) {
 	s.t.Helper()
-	const stalls = "journalctl -u zodbrepl-live@main | grep 'commits are waiting' || :"
+	const stalls = "journalctl -u zodbrepl@main | grep 'commits are waiting' || :"
 	before := s.bms1.OK(stalls)
 	s.bms2.OK(asZope("zodbrepl status; cat /mnt/zodb/journal/* >/dev/null"))
 	vanish()
@@ -148,7 +149,7 @@ func (s *site) losesTheNetwork() {
 	over := time.After(100 * time.Second)
 	s.commit(s.bms1, "plain blob")
 	<-over
-	status := "systemctl show -P StatusText zodbrepl-live@main"
+	status := "systemctl show -P StatusText zodbrepl@main"
 	require.Contains(s.t, s.bms1.OK(status), "commits are not copied to /mnt/zodb immediately")
 	s.nas.Cable(true)
 	s.replicates()

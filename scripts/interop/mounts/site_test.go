@@ -41,7 +41,7 @@ const addZope = "useradd --uid 1000 --user-group --home-dir /srv/zeo zope\n"
 const install = addZope + `install -d -o zope -g zope /srv/zeo /srv/zeo/etc /var/backups/zodb
 ln -s /host/zodbrepl /usr/bin/
 systemctl enable --no-reload remote-fs.target
-cp /host/systemd/zodbrepl-* /etc/systemd/system/
+cp /host/systemd/*.service /host/systemd/*.timer /etc/systemd/system/
 cp /host/systemd/zodbrepl.rules /etc/polkit-1/rules.d/
 printf '%s\n' '<zeo>' 'address 127.0.0.1:8100' '</zeo>' \
 	'<filestorage 1>' 'path /srv/zeo/Data.fs' 'blob-dir /srv/zeo/blobs' '</filestorage>' >/srv/zeo/etc/zeo.conf

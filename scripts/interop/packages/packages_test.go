@@ -76,6 +76,7 @@ func TestThePackages(t *testing.T) {
 	t.Run("pip installs the wheel", func(t *testing.T) { wheel(t, made) })
 	t.Run("dpkg and rpm install and remove", func(t *testing.T) { system(t, made) })
 	t.Run("they upgrade the last release", func(t *testing.T) { upgrade(t, made) })
+	t.Run("init converts the separate units", func(t *testing.T) { convert(t, made) })
 	t.Run("a site follows the guide", func(t *testing.T) { followTheGuide(t, made) })
 }
 
@@ -99,7 +100,7 @@ func system(t *testing.T, made string) {
 	p := newPair(t, made, "/mnt/dist")
 	steps := p.readme()
 	p.follow(steps[0])
-	require.Equal(t, "disabled disabled inactive inactive", p.units(), "nothing is enabled by the installation")
+	require.Equal(t, "disabled disabled inactive inactive", p.units(service), "the installation enables nothing")
 	account := "getent passwd zope | cut -d: -f1,6; stat -c '%U %G %a' /var/backups/zodb"
 	require.Equal(t, "zope:/srv/zeo\nzope zope 750", p.sh(p.bms1, account), "the user of the site stays as it is")
 	require.Equal(t, "zope:/var/lib/zope\nzope zope 750", p.sh(p.bms2, account))
@@ -108,12 +109,13 @@ func system(t *testing.T, made string) {
 	require.Empty(t, p.sh(p.bms2, "dpkg-query -W -f '${Conffiles}' zodbrepl"), "an upgrade would ask about those")
 
 	p.follow(steps[1 : len(steps)-1]...)
-	require.Equal(t, "enabled disabled active inactive", p.units())
+	require.Equal(t, "enabled disabled active inactive", p.units(service))
 	p.replicates()
 	for _, m := range p.up { // both see that all is well
 		p.sh(m, "systemctl enable --now zodbrepl-serve")
 		p.until(m, "curl -fsS http://localhost:8230/healthz")
 	}
+	requireRestarted(p, p.bms2, service, func() { p.sh(p.bms2, "dpkg -i zodbrepl_*_"+runtime.GOARCH+".deb") })
 	p.follow(steps[len(steps)-1])
 
 	// A removal leaves the data.
@@ -125,11 +127,13 @@ func system(t *testing.T, made string) {
 
 	// The .rpm has the same files and scripts.
 	p.sh(p.bms2, rpm+"-i "+rpmFile)
-	require.Equal(t, "disabled disabled inactive inactive", p.units())
+	require.Equal(t, "disabled disabled inactive inactive", p.units(service))
 	require.Contains(t, output(t, p.bms2.Command("sh", "-c", mainJob, "/srv/zeo")), "/usr/bin/zodbrepl")
 	p.sh(p.bms2, rpm+"-e zodbrepl; test ! -e /usr/bin/zodbrepl; test -e /etc/zodbrepl/zodbrepl.yaml")
 	require.Equal(t, kept, p.sh(p.bms2, "sha256sum /srv/zeo/Data.fs"))
 }
+
+const service = "zodbrepl@main"
 
 const rpm = "rpm --force-debian --nodeps "
 

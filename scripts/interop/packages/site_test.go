@@ -41,6 +41,8 @@ type site struct {
 	up   []*machine.Machine // "every" host of a runbook
 	dist string             // the directory with the packages, in the machines
 	fill []string           // pairs of a placeholder in the manual and its value
+
+	answers answers // nil: init has no terminal
 }
 
 func newSite(t *testing.T) *site {
@@ -112,6 +114,11 @@ func (s *site) follow(steps ...runbook.Step) {
 }
 
 func (s *site) run(m *machine.Machine, step runbook.Step) (code int, output string) {
+	defer func() { s.t.Logf("%s# %s\n%s", m.Name, step.Command, output) }()
+	if s.answers != nil && strings.HasPrefix(step.Command, "zodbrepl init ") {
+		return s.atTerminal(m, step.Command)
+	}
+
 	cmd := s.command(m, step.User, step.Command)
 	out, err := cmd.CombinedOutput()
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) {
@@ -153,6 +160,14 @@ func (p *pair) readme() []runbook.Step {
 	return runbook.Steps(p.t, root+"/README.md", "A pair of hosts in ten minutes")
 }
 
+// releasedReadme returns the same steps as the last release had them, with its separate units.
+func (p *pair) releasedReadme() []runbook.Step {
+	page := filepath.Join(p.t.TempDir(), "README.md")
+	text := output(p.t, exec.Command("git", "-C", root, "show", lastRelease+":README.md"))
+	require.NoError(p.t, os.WriteFile(page, []byte(text), 0o644))
+	return runbook.Steps(p.t, page, "A pair of hosts in ten minutes")
+}
+
 // replicates commits on bms1, and waits until bms2 has that.
 func (p *pair) replicates() {
 	p.t.Helper()
@@ -162,9 +177,9 @@ func (p *pair) replicates() {
 	}, patience, 50*time.Millisecond)
 }
 
-// units returns whether the watch and the backup timer of bms2 are enabled, and whether they run.
-func (p *pair) units() string {
+// units returns whether a unit and the backup timer of bms2 are enabled, and whether they run.
+func (p *pair) units(unit string) string {
 	out, _ := p.bms2.Command("sh", "-c", "for is in enabled active; do "+
-		"systemctl is-$is zodbrepl-watch@main zodbrepl-backup.timer; done").Output()
+		"systemctl is-$is "+unit+" zodbrepl-backup.timer; done").Output()
 	return strings.Join(strings.Fields(string(out)), " ")
 }

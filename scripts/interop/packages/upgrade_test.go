@@ -29,7 +29,7 @@ func upgrade(t *testing.T, made string) {
 	t.Run("rpm", func(t *testing.T) {
 		p := newPair(t, old, "/mnt/old", made, "/mnt/dist")
 		require.Contains(t, p.sh(p.bms1, rpm+"-i ../old/"+rpmFile+"; zodbrepl --version"), lastVersion)
-		p.follow(p.readme()[1:3]...)
+		p.follow(p.releasedReadme()[1:3]...)
 		requireRestarted(p, p.bms1, "zodbrepl-live@main", func() { p.sh(p.bms1, rpm+"-U "+rpmFile) })
 		require.Contains(t, p.sh(p.bms1, "zodbrepl --version"), version)
 	})
@@ -48,7 +48,7 @@ func upgrade(t *testing.T, made string) {
 // upgradePair follows the manual on a running pair: first on the standby, then on the master.
 func upgradePair(t *testing.T, old, made, version string) {
 	p := newPair(t, old, "/mnt/old", made, "/mnt/dist")
-	readme := p.readme()
+	readme := p.releasedReadme()
 	p.dist = "/mnt/old"
 	p.follow(readme[:len(readme)-1]...)
 	p.replicates()
@@ -68,10 +68,34 @@ func upgradePair(t *testing.T, old, made, version string) {
 		p.replicates()
 	}
 
-	require.Equal(t, "enabled disabled active inactive", p.units())
+	require.Equal(t, "enabled disabled active inactive", p.units("zodbrepl-watch@main"))
 	p.sh(p.bms2, "test ! -e /var/backups/zodb")
 	require.Equal(t, "1", p.sh(p.bms1, "ls /mnt/zodb/*.fsz | wc -l"), "the upgrade needs no full backup")
 	p.sh(p.bms1, "runuser -u zope -- zodbrepl verify")
+}
+
+// convert sets a pair up as the README of the last release did, and moves both hosts to the service.
+func convert(t *testing.T, made string) {
+	p := newPair(t, made, "/mnt/dist")
+	readme := p.releasedReadme()
+	p.follow(readme[:len(readme)-1]...)
+	p.sh(p.bms1, "systemctl enable --now zodbrepl-drill.timer zodbrepl-prune.timer")
+	p.replicates()
+	const policy = "grep -E 'keep|prune' /etc/zodbrepl/zodbrepl.yaml"
+	before := p.sh(p.bms1, policy)
+
+	for range 2 { // it may be repeated
+		p.follow(runbook.Steps(t, root+"/docs/upgrade.md", "Move to the service")...)
+		p.replicates()
+	}
+	for _, m := range p.up {
+		require.Equal(t, service+".service", p.sh(m, enabled), m.Name)
+		require.Empty(t, p.sh(m, "systemctl list-units -q --state=active,failed 'zodbrepl-*'"), m.Name)
+		p.until(m, "zodbrepl check")
+	}
+	require.Equal(t, before, p.sh(p.bms1, policy))
+	require.Equal(t, "1", p.sh(p.bms1, "ls /mnt/zodb/*.fsz | wc -l"), "the move needs no full backup")
+	p.sh(p.bms2, "zodbrepl status | grep 'role  *standby'")
 }
 
 // requireRestarted verifies that an upgrade restarts a unit, which stays enabled, and leaves the configuration alone.
