@@ -137,6 +137,8 @@ func (j *job) problem() service.Problem {
 	return cmp.Or(running, j.failure)
 }
 
+func (j *job) isWell() bool { return j.child != nil && j.child.latest().isWell }
+
 // status describes the job in a line.
 func (j *job) status() string {
 	if j.child == nil {

@@ -22,6 +22,7 @@ type situation struct {
 	plan        *Plan
 	invalid     error // the configuration on the disk
 	job         string
+	isJobWell   bool
 	record      service.Record
 	pausedSince time.Time // zero: no command has paused the service
 	due         string    // the weekly examination that waits for a status, also if nobody is notified
@@ -30,8 +31,8 @@ type situation struct {
 // isNewsAfter reports whether a check should not wait for its time.
 func (s situation) isNewsAfter(checked situation) bool {
 	hasProblem, hadProblem := s.record.Problem.Text != "", checked.record.Problem.Text != ""
-	isNewlyDue := s.due != "" && s.due != checked.due
-	return checked.plan != nil && (hasProblem != hadProblem || isNewlyDue || s.plan != checked.plan)
+	mayExamine := s.due != "" && (s.due != checked.due || s.isJobWell && !checked.isJobWell)
+	return checked.plan != nil && (hasProblem != hadProblem || mayExamine || s.plan != checked.plan)
 }
 
 // lookout checks the database, and speaks to people for the service and its job. It has a goroutine of its own, as a

@@ -112,7 +112,7 @@ func (l *loop) round(ctx context.Context) {
 
 	l.record.Problem = cmp.Or(service.ProblemOf(obstacle), l.job.problem())
 	status, alarm := l.lookout.exchange(situation{plan: p, invalid: l.planner.invalid, job: l.job.nameFor(st),
-		record: l.record, pausedSince: l.pausedSince, due: l.due}, role)
+		record: l.record, pausedSince: l.pausedSince, due: l.due, isJobWell: l.job.isWell()}, role)
 	l.record.Alarm = alarm
 	_ = l.publish() // the next round reports the error
 
