@@ -35,11 +35,11 @@ them when promote, handover or rejoin changes the role. Every week it runs
 verify, and on a master drill. No timer and no cron line is needed.
 
 All paths and settings come from the configuration or the environment. When
-the file changes, run restarts its job; if the file is not valid, it goes on
-with the last valid one. No command needs run to be stopped.
+the file changes, run restarts its job; if the file is not valid, it keeps
+the last valid settings. No command needs run to be stopped.
 
 A job that fails is started again. After a refusal or a divergence, run stays
-up, and goes on when you have removed the cause.
+up, and continues when you have removed the cause.
 
 Each minute it does the work of check. It reports each problem to --webhook
 and --notify, and its state to --ping. On SIGTERM, a master backs up the last

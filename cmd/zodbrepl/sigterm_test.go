@@ -69,7 +69,8 @@ func TestSIGTERMEndsEachCommandThatWaitsForItsConfiguration(t *testing.T) {
 	s, lines := newStoppable(t), map[string]int{"config --config config show": 1}
 	for _, c := range app.AllCommands {
 		if c.IsConfigurable() {
-			lines[c.Name+" --config "+c.Name] = map[string]int{"check": 2, "watch": -1, "serve": -1}[c.Name] + 1
+			lines[c.Name+" --config "+c.Name] = map[string]int{"check": 2, "watch": -1, "serve": -1,
+				"run": -1}[c.Name] + 1
 		}
 	}
 	for line, code := range lines {
