@@ -172,7 +172,8 @@ func (r *reader) requireSame(standby, master *machine.Machine) {
 	r.t.Helper()
 	sum := r.sh(master, "cd /srv/zeo; sha256sum Data.fs")
 	r.until(standby, fmt.Sprintf("cd /srv/zeo; echo '%s' | sha256sum -c", sum))
-	require.Subset(r.t, strings.Split(r.sh(standby, hashes), "\n"), strings.Split(r.sh(master, hashes), "\n"))
+	want := r.sh(master, standbyHashes) // it may have been a standby
+	require.Subset(r.t, strings.Split(r.sh(standby, hashes), "\n"), strings.Split(want, "\n"))
 }
 
 // replicates commits a blob, and waits until the standby has it, and all is well on every host.
