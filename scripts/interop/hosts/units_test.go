@@ -32,7 +32,7 @@ func install(t *testing.T) installed {
 	config := fmt.Sprintf("keep: {last: 1}\nstorages:\n  main: {data: %s, repository: %s, targets: [%s]}\n"+
 		"  copy: {data: %s, from: %s, http: '%s'}\n", i.data, i.repository, i.share, i.standby, i.share, i.address)
 	require.NoError(t, os.WriteFile(i.config, []byte(config), 0o644))
-	units, err := filepath.Glob(filepath.Join(root, "scripts/systemd/zodbrepl[-@]*"))
+	units, err := filepath.Glob(filepath.Join(root, "scripts/systemd/zodbrepl[\\-@]*"))
 	require.NoError(t, err)
 	for _, unit := range units {
 		text := strings.Replace(bytesOf(t, unit), "\nExecStart=zodbrepl ", "\nExecStart="+binary+" ", 1)
@@ -60,7 +60,7 @@ func (i installed) exec(t *testing.T, unit string, set ...string) *exec.Cmd {
 func TestSystemdTakesTheUnits(t *testing.T) {
 	t.Parallel()
 	i := install(t)
-	units, err := filepath.Glob(filepath.Join(i.dir, "zodbrepl[-@]*"))
+	units, err := filepath.Glob(filepath.Join(i.dir, "zodbrepl[\\-@]*"))
 	require.NoError(t, err)
 	require.NotEmpty(t, units)
 	require.Equal(t, result{}, finish(t, exec.Command("systemd-analyze", append([]string{"verify"}, units...)...)))

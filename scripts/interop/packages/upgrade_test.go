@@ -96,6 +96,13 @@ func convert(t *testing.T, made string) {
 	require.Equal(t, before, p.sh(p.bms1, policy))
 	require.Equal(t, "1", p.sh(p.bms1, "ls /mnt/zodb/*.fsz | wc -l"), "the move needs no full backup")
 	p.sh(p.bms2, "zodbrepl status | grep 'role  *standby'")
+
+	p.follow(runbook.Steps(t, root+"/docs/setup.md", "A strict sandbox")...)
+	p.replicates()
+	for _, m := range p.up {
+		require.Equal(t, "yes", p.sh(m, "systemctl show -P NoNewPrivileges "+service))
+		p.until(m, "zodbrepl check")
+	}
 }
 
 // requireRestarted verifies that an upgrade restarts a unit, which stays enabled, and leaves the configuration alone.
