@@ -168,6 +168,16 @@ func (p *pair) releasedReadme() []runbook.Step {
 	return runbook.Steps(p.t, page, "A pair of hosts in ten minutes")
 }
 
+// setUpAsReleased follows that README up to the promotion. Unlike init --start, its steps do not wait for a backup.
+func (p *pair) setUpAsReleased() {
+	p.t.Helper()
+	steps := p.releasedReadme()
+	standby := slices.IndexFunc(steps, func(s runbook.Step) bool { return s.Host == p.bms2.Name })
+	p.follow(steps[:standby]...)
+	p.until(p.bms1, "test -e /mnt/zodb/log/00001-0000000001")
+	p.follow(steps[standby : len(steps)-1]...)
+}
+
 // replicates commits on bms1, and waits until bms2 has that.
 func (p *pair) replicates() {
 	p.t.Helper()

@@ -48,9 +48,8 @@ func upgrade(t *testing.T, made string) {
 // upgradePair follows the manual on a running pair: first on the standby, then on the master.
 func upgradePair(t *testing.T, old, made, version string) {
 	p := newPair(t, old, "/mnt/old", made, "/mnt/dist")
-	readme := p.releasedReadme()
 	p.dist = "/mnt/old"
-	p.follow(readme[:len(readme)-1]...)
+	p.setUpAsReleased()
 	p.replicates()
 	p.sh(p.bms2, "systemctl preset zodbrepl-backup.timer; rm -r /var/backups/zodb")
 
@@ -77,8 +76,7 @@ func upgradePair(t *testing.T, old, made, version string) {
 // convert sets a pair up as the README of the last release did, and moves both hosts to the service.
 func convert(t *testing.T, made string) {
 	p := newPair(t, made, "/mnt/dist")
-	readme := p.releasedReadme()
-	p.follow(readme[:len(readme)-1]...)
+	p.setUpAsReleased()
 	p.sh(p.bms1, "systemctl enable --now zodbrepl-drill.timer zodbrepl-prune.timer")
 	p.replicates()
 	const policy = "grep -E 'keep|prune' /etc/zodbrepl/zodbrepl.yaml"
