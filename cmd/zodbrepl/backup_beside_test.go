@@ -74,7 +74,12 @@ func TestAFullOrDeepBackupWorksBesideTheLiveBackup(t *testing.T) {
 
 func TestCommitsReachTheTargetWhileAnotherBackupWritesAndShips(t *testing.T) {
 	testkit.Long(t, "a live backup polls")
-	s := newLiveSite(t, "directory", "--increment-size 1")
+	for _, kind := range []string{"directory", "encrypted bucket"} {
+		t.Run(kind, func(t *testing.T) { commitBesideABackup(t, newLiveSite(t, kind, "--increment-size 1")) })
+	}
+}
+
+func commitBesideABackup(t *testing.T, s *liveSite) {
 	lock, err := backend.LockFile(filepath.Join("repo", lockfile.Writing), "a long comparison")
 	require.NoError(t, err)
 	s.keepCommitting(6)

@@ -349,10 +349,14 @@ func TestARollbackGoesBackBeforeAPack(t *testing.T) {
 
 func TestRejoinTakesNoPackForARollback(t *testing.T) {
 	s := newContentSite(t, "directory")
-	garbage := s.store(graphtest.Item(99, "title", "unreachable"))
+	s.store(graphtest.Item(pageOID, "title", "Another title"))
+	empty := s.store()
 	s.run(0, "backup")
 	s.run(0, "watch --once"+asStandby)
-	require.NoError(t, s.g.Pack(garbage))
+	require.NoError(t, s.g.Pack(empty))
+	last, err := lastOf(t.Context(), s.data)
+	require.NoError(t, err)
+	require.Less(t, last, empty, "the pack has removed the last transaction")
 	s.run(0, "backup")
 	require.Contains(t, s.run(0, "rejoin"+asStandby), "nothing to do")
 }

@@ -172,6 +172,7 @@ func (m *master) begin(ctx context.Context) error {
 	if r.Kind == history.Full || m.brought.Position < m.at.Position {
 		m.brought = m.at
 	}
+	m.stream.change(func() { m.stream.chain = m.chain })
 	m.stream.begin(head.Name, begin)
 	return nil
 }

@@ -45,6 +45,7 @@ type sender struct {
 	beside     bool         // the journal goes on beside a shipment: the place is known, and answers
 	live       bool         // the place has all of the newest journal
 	looking    atomic.Bool  // lookBehind is under way
+	turn       turn
 	stall      stall
 	pins       pins
 
@@ -58,6 +59,12 @@ type sender struct {
 type shipment struct {
 	number int // stream.ships
 	entry  history.Name
+}
+
+// turn is the wait for another shipment of this host. It is zero if there is none.
+type turn struct {
+	since time.Time // from when it counts against turnLimit
+	next  time.Time // when ours is tried again; zero: it is under way
 }
 
 // has is what a place has of a journal.
@@ -138,10 +145,15 @@ func (s *sender) run(ctx context.Context) {
 			} else if s.held {
 				due = time.After(segmentEvery - time.Since(s.segmented))
 			}
+			var again <-chan time.Time
+			if !s.turn.next.IsZero() {
+				again = time.After(time.Until(s.turn.next))
+			}
 			select {
 			case <-ctx.Done():
 			case <-changed:
 			case <-due:
+			case <-again:
 			}
 		}
 	}
@@ -207,9 +219,10 @@ func (s *sender) step(ctx context.Context) (wait <-chan struct{}, err error) {
 // ship sends the increments that the place lacks. It waits for them unless the journal goes on beside.
 func (s *sender) ship(ctx context.Context, now streamed) (err error) {
 	if s.shipping == nil {
-		if now.ships == s.shipped {
+		if now.ships == s.shipped || s.beside && time.Now().Before(s.turn.next) {
 			return nil
 		}
+		s.turn.next = time.Time{}
 		if err := s.settle(); err != nil { // it may send the same blobs
 			return err
 		}
@@ -218,9 +231,9 @@ func (s *sender) ship(ctx context.Context, now streamed) (err error) {
 		if s.Ship == nil {
 			done <- nil
 		} else {
-			known, beside := s.increments != (history.Name{}), s.beside
+			known := s.increments != history.Name{}
 			go func() {
-				done <- s.shipInTurn(ctx, known, beside)
+				done <- s.Ship(ctx, known)
 				s.stream.change(func() {})
 			}()
 		}
@@ -230,6 +243,9 @@ func (s *sender) ship(ctx context.Context, now streamed) (err error) {
 	}
 	err = <-s.shipping
 	s.shipping = nil
+	if s.awaitsTurn(err, now) {
+		return nil
+	}
 	if err == nil && s.increments == (history.Name{}) {
 		err = s.tidy(ctx, s.Place, s.asked.entry)
 	}
@@ -240,15 +256,26 @@ func (s *sender) ship(ctx context.Context, now streamed) (err error) {
 	return err
 }
 
-// shipInTurn waits for another shipment of this host if the journal goes on beside. That of backup --full may take
+// turnLimit is how long another shipment of this host may delay ours before that is an outage.
+const turnLimit = 10 * time.Second
+
+// awaitsTurn reports whether a shipment has met another one of this host, such as that of backup --name, and is tried
+// again while the journal and its blobs go on. There is no limit while the place lacks a full backup, which may take
 // hours.
-func (s *sender) shipInTurn(ctx context.Context, known, beside bool) error {
-	for {
-		err := s.Ship(ctx, known)
-		if !beside || !errors.Is(err, lockfile.ErrHere) || clock.Sleep(ctx, between) != nil {
-			return err
-		}
+func (s *sender) awaitsTurn(err error, now streamed) bool {
+	if !s.beside || !errors.Is(err, lockfile.ErrHere) {
+		s.turn = turn{}
+		return false
 	}
+	if s.turn.since.IsZero() || now.chain.Compare(s.increments) > 0 {
+		s.turn.since = time.Now()
+	}
+	if time.Since(s.turn.since) >= turnLimit {
+		s.turn = turn{}
+		return false
+	}
+	s.turn.next = time.Now().Add(between)
+	return true
 }
 
 // extend brings the next bytes to the place, up to an end. What follows within durableEvery of the last fsync becomes

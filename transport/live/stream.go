@@ -24,6 +24,7 @@ type stream struct {
 type streamed struct {
 	changed chan struct{} // closed at the next change
 	entry   history.Name
+	chain   history.Name    // the full backup of the newest chain
 	bytes   []byte          // only ever extended, and replaced with entry
 	last    filestorage.TID // in bytes
 	commits int             // the offset after the frame of last; 0: there is no transaction
