@@ -113,6 +113,9 @@ func (r *rejoin) follows(ctx context.Context) (bool, error) {
 		return false, err
 	}
 
+	if r.newest.Entry == nil || r.newest.Data.Chain.Compare(st.Applied.Entry.Name) <= 0 { // it saves a listing
+		return true, nil
+	}
 	if r.isRolledBack, err = rollback.Arrived(ctx, r.Source, st.Applied.Boundary, r.file); err != nil {
 		return false, node.Unreadable(err)
 	}
