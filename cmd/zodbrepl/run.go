@@ -157,15 +157,14 @@ func (p *planLoader) followNodeName() error {
 }
 
 // checkOf returns the function with which the service checks a node.
-func (p *planLoader) checkOf(node *nodeOptions) func(context.Context, service.Record) (monitor.Verdict,
-	*monitor.Status) {
-	return func(ctx context.Context, r service.Record) (monitor.Verdict, *monitor.Status) {
+func (p *planLoader) checkOf(node *nodeOptions) func(context.Context, service.Record) monitor.Verdict {
+	return func(ctx context.Context, r service.Record) monitor.Verdict {
 		o := observed{nodeOptions: node, probes: p.probes, log: slog.New(slog.DiscardHandler)}
 		result, err := o.readWith(ctx, r)
 		if err != nil {
-			return monitor.UnreadableVerdict(err), nil
+			return monitor.UnreadableVerdict(err)
 		}
-		return result.Verdict, result.Status
+		return result.Verdict
 	}
 }
 

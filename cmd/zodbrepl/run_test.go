@@ -203,6 +203,8 @@ func TestTheServiceFollowsTheRoleOfItsHost(t *testing.T) {
 	two.commit()
 	one.awaitSameAs(two)
 	require.NotContains(t, two.stderr.String(), "needs backups")
+	two.awaitLog(drillEnds, 1)
+	require.NotContains(t, two.stderr.String(), "holds no increment", "an examination waits for the first backup")
 
 	// The master is lost with a commit, and returns after the failover.
 	two.end()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/service"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -19,10 +20,11 @@ type job struct {
 	child          *child // nil: none runs
 	name, settings string // of the child, or of the last one
 
-	failure  service.Problem // of the last child, until a new one works
-	failures int             // in a row
-	retryAt  time.Time
-	evidence evidence // after the last failure
+	failure    service.Problem // of the last child, until a new one works
+	failures   int             // in a row
+	retryAt    time.Time
+	evidence   evidence // after the last failure
+	repository timeout.Wary
 
 	hasServed bool // a watch has had its chance to start the ZEO server of the promoted node
 }
@@ -75,7 +77,7 @@ func (j *job) reap(p *Plan, st node.State) (role string) {
 func (j *job) fail(p *Plan, code int, problem service.Problem) {
 	j.failures++
 	j.retryAt = time.Now().Add(pauseAfter(code, j.failures))
-	j.evidence = evidenceOf(p)
+	j.evidence = j.evidenceOf(p)
 
 	problem.Text = fmt.Sprintf("%s has ended: %s", j.name, problem.Text)
 	problem.HasEnded = true
@@ -111,7 +113,7 @@ func (j *job) start(p *Plan, st node.State) {
 	if name != j.name || p.Settings[name] != j.settings {
 		j.forgetFailure()
 	}
-	if time.Now().Before(j.retryAt) && evidenceOf(p).equal(j.evidence) {
+	if time.Now().Before(j.retryAt) && j.evidenceOf(p).equal(j.evidence) {
 		return
 	}
 
@@ -137,7 +139,10 @@ func (j *job) problem() service.Problem {
 	return cmp.Or(running, j.failure)
 }
 
-func (j *job) isWell() bool { return j.child != nil && j.child.latest().isWell }
+// isWell reports whether the command for the state runs, and has caught up.
+func (j *job) isWell(st node.State) bool {
+	return j.child != nil && j.name == j.nameFor(st) && j.child.latest().isWell
+}
 
 // status describes the job in a line.
 func (j *job) status() string {

@@ -22,17 +22,14 @@ type situation struct {
 	plan        *Plan
 	invalid     error // the configuration on the disk
 	job         string
-	isJobWell   bool
 	record      service.Record
 	pausedSince time.Time // zero: no command has paused the service
-	due         string    // the weekly examination that waits for a status, also if nobody is notified
 }
 
 // isNewsAfter reports whether a check should not wait for its time.
 func (s situation) isNewsAfter(checked situation) bool {
 	hasProblem, hadProblem := s.record.Problem.Text != "", checked.record.Problem.Text != ""
-	mayExamine := s.due != "" && (s.due != checked.due || s.isJobWell && !checked.isJobWell)
-	return checked.plan != nil && (hasProblem != hadProblem || mayExamine || s.plan != checked.plan)
+	return checked.plan != nil && (hasProblem != hadProblem || s.plan != checked.plan)
 }
 
 // lookout checks the database, and speaks to people for the service and its job. It has a goroutine of its own, as a
@@ -46,21 +43,19 @@ type lookout struct {
 
 	mu        sync.Mutex
 	situation situation
-	roles     []string        // not announced yet
-	status    *monitor.Status // of the last check, until the loop takes it
-	alarm     string          // the gravest problem, unless that is a warning
+	roles     []string // not announced yet
+	alarm     string   // the gravest problem, unless that is a warning
 }
 
-// exchange gives the lookout the present situation, and returns its news.
-func (l *lookout) exchange(s situation, role string) (status *monitor.Status, alarm string) {
+// exchange gives the lookout the present situation, and returns its alarm.
+func (l *lookout) exchange(s situation, role string) (alarm string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.situation = s
 	if role != "" {
 		l.roles = append(l.roles, role)
 	}
-	status, l.status = l.status, nil
-	return status, l.alarm
+	return l.alarm
 }
 
 func (l *lookout) run(ctx context.Context) {
@@ -78,7 +73,7 @@ func (l *lookout) run(ctx context.Context) {
 		}
 
 		now := time.Now()
-		isNeeded := s.due != "" || s.plan.Notifier.Enabled() || s.plan.PingOf[s.job] != ""
+		isNeeded := s.plan.Notifier.Enabled() || s.plan.PingOf[s.job] != ""
 		if isNeeded && (s.isNewsAfter(checked) || !now.Before(nextCheck)) {
 			checked = s
 			nextCheck = now.Add(l.check(ctx, s))
@@ -93,13 +88,10 @@ func (l *lookout) run(ctx context.Context) {
 
 // check notifies of the problems of the database, and returns the time until the next check.
 func (l *lookout) check(ctx context.Context, s situation) time.Duration {
-	verdict, status := s.verdict(ctx)
+	verdict := s.verdict(ctx)
 	if ctx.Err() != nil {
 		return 0
 	}
-	l.mu.Lock()
-	l.status = status
-	l.mu.Unlock()
 
 	now := time.Now()
 	l.alarms.confirm, l.alarms.unknown = l.timing.Confirm, max(s.plan.MaxLag, l.timing.Confirm)
@@ -121,10 +113,10 @@ func (l *lookout) check(ctx context.Context, s situation) time.Duration {
 }
 
 // verdict returns the result of check. During a pause Data.fs is being replaced, so it is not examined.
-func (s situation) verdict(ctx context.Context) (v monitor.Verdict, status *monitor.Status) {
+func (s situation) verdict(ctx context.Context) (v monitor.Verdict) {
 	switch {
 	case s.pausedSince.IsZero():
-		v, status = s.plan.Check(ctx, s.record)
+		v = s.plan.Check(ctx, s.record)
 	case time.Since(s.pausedSince) < pausePatience:
 		v.Summary = pausedStatus
 	default:
@@ -136,7 +128,7 @@ func (s situation) verdict(ctx context.Context) (v monitor.Verdict, status *moni
 		v.Findings = append(v.Findings, monitor.Finding{Level: monitor.Warning, Next: fault.Next(s.invalid),
 			Text: "the service goes on with its last valid configuration: " + fault.Line(s.invalid)})
 	}
-	return v, status
+	return v
 }
 
 func (l *lookout) report(ctx context.Context, n *notify.Notifier, confirmed []monitor.Finding, summary string) {

@@ -32,7 +32,7 @@ type Plan struct {
 	Settings map[string]string
 
 	// Check does the work of check. It takes the record of the service from its argument: the file may be unwritable.
-	Check  func(context.Context, service.Record) (monitor.Verdict, *monitor.Status)
+	Check  func(context.Context, service.Record) monitor.Verdict
 	MaxLag time.Duration // for so long, a check may have no result before people are notified
 
 	Notifier *notify.Notifier

@@ -1,9 +1,11 @@
 package runner
 
 import (
+	"context"
 	"time"
 
 	"zodbrepl/incremental/hints"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -38,14 +40,23 @@ type evidence struct {
 	data     versions
 }
 
-func evidenceOf(p *Plan) evidence {
+func (j *job) evidenceOf(p *Plan) evidence {
 	e := evidence{files: versionsOf(node.StatePath(p.Data), p.Data+".index"), data: versionsOf(p.Data)}
-	if p.Repository != "" {
-		last, _ := hints.Backups.LastSuccess(p.Repository)
+	var last hints.Run
+	err := j.repository.Do(context.Background(), briefly(p), func() error {
+		last, _ = hints.Backups.LastSuccess(p.Repository)
+		return nil
+	})
+	if err == nil {
 		e.backedUp = last.Began
 	}
 	return e
 }
+
+const diskLimit = 5 * time.Second
+
+// briefly is the limit for the repository, which may be on a mount that hangs. The loop must go on meanwhile.
+func briefly(p *Plan) timeout.Limit { return timeout.Limit{Where: p.Repository, After: diskLimit} }
 
 func (e evidence) equal(other evidence) bool {
 	return e.files.equal(other.files) && e.backedUp.Equal(other.backedUp) && e.data.areSameFiles(other.data)

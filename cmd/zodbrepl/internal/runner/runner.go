@@ -12,7 +12,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/clock"
-	"zodbrepl/restore/monitor"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -53,7 +53,7 @@ type loop struct {
 	record      service.Record
 	pausedSince time.Time
 
-	due   string    // the weekly examination that waits for a status
+	due   string    // the weekly examination that waits for the job
 	dueAt time.Time // when that was determined
 }
 
@@ -64,7 +64,7 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	if service.Runs(plan.Data) {
+	if isRunning(ctx, plan) {
 		return fault.New(fault.Busy, "the service of %s is running already", plan.Data).Keeping("nothing was started").
 			Remedy("leave it running: it takes up a changed configuration by itself")
 	}
@@ -78,12 +78,19 @@ func Run(ctx context.Context, o Options) error {
 
 	var looking sync.WaitGroup
 	defer looking.Wait()
-	l.round(ctx)
+	l.lookout.exchange(situation{plan: plan}, "")
 	looking.Go(func() { l.lookout.run(ctx) })
-	for clock.Sleep(ctx, o.Timing.Tick) == nil {
+	for ; ctx.Err() == nil; _ = clock.Sleep(ctx, o.Timing.Tick) {
 		l.round(ctx)
 	}
 	return nil
+}
+
+// isRunning reports whether another service is known to run for the database.
+func isRunning(ctx context.Context, p *Plan) bool {
+	limit := timeout.Limit{Where: timeout.Path(p.Data), After: diskLimit}
+	runs, _ := timeout.Get(ctx, limit, func() (bool, error) { return service.Runs(p.Data), nil }, nil)
+	return runs
 }
 
 // round makes the jobs fit the configuration, the role and the wish for a pause.
@@ -107,18 +114,13 @@ func (l *loop) round(ctx context.Context) {
 	obstacle = cmp.Or(unread, obstacle)
 	if !isPaused && obstacle == nil && ctx.Err() == nil {
 		l.job.start(p, st)
-		l.findDue(ctx, p, st)
+		l.examine(ctx, p, st)
 	}
 
 	l.record.Problem = cmp.Or(service.ProblemOf(obstacle), l.job.problem())
-	status, alarm := l.lookout.exchange(situation{plan: p, invalid: l.planner.invalid, job: l.job.nameFor(st),
-		record: l.record, pausedSince: l.pausedSince, due: l.due, isJobWell: l.job.isWell()}, role)
-	l.record.Alarm = alarm
+	l.record.Alarm = l.lookout.exchange(situation{plan: p, invalid: l.planner.invalid, job: l.job.nameFor(st),
+		record: l.record, pausedSince: l.pausedSince}, role)
 	_ = l.publish() // the next round reports the error
-
-	if !isPaused && obstacle == nil {
-		l.startDue(p, status)
-	}
 	l.Alive(l.status())
 }
 
@@ -136,6 +138,7 @@ func (l *loop) stopOutdated(p *Plan, st node.State) {
 	if l.data != p.Data || l.isStandby != isStandby {
 		l.weekly.stop()
 		clear(l.weekly.attempts)
+		l.weekly.dueSince = time.Time{}
 		l.due, l.dueAt = "", time.Time{}
 	}
 	if l.data != p.Data || l.job.isOutdated(p, st) {
@@ -181,20 +184,15 @@ func (l *loop) setPaused(isPaused bool) {
 	l.record.IsPaused = isPaused
 }
 
-// findDue reads the records of the weekly examinations from time to time.
-func (l *loop) findDue(ctx context.Context, p *Plan, st node.State) {
+// examine starts a weekly examination that is due, unless the configuration is invalid, with which it would fail.
+func (l *loop) examine(ctx context.Context, p *Plan, st node.State) {
 	if time.Since(l.dueAt) >= l.Timing.Check {
 		l.due, l.dueAt = l.weekly.due(ctx, p, st), time.Now()
 	}
-}
-
-// startDue starts a weekly examination when a check has just been made. It would fail with an invalid configuration.
-func (l *loop) startDue(p *Plan, status *monitor.Status) {
 	if l.due == "" || l.planner.invalid != nil {
 		return
 	}
-	l.weekly.start(l.due, p, status)
-	if l.weekly.child != nil {
+	if l.weekly.start(l.due, p, l.job.isWell(st)) {
 		l.due = ""
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/sys/clock"
-	"zodbrepl/restore/monitor"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -36,6 +36,7 @@ type weekly struct {
 	name     string // of the child
 	attempts map[string]attempt
 	dueSince time.Time // zero: none is due
+	disks    timeout.Wary
 }
 
 // attempt is the last run that this process has started. A run that finds damage leaves no record of a success.
@@ -95,7 +96,15 @@ func (w *weekly) due(ctx context.Context, p *Plan, st node.State) string {
 		if name == drill && st.Role == node.Standby || isRecent(last.at, last.pause) {
 			continue
 		}
-		if !isRecent(recorded(ctx, name, p, st), week) {
+		var at time.Time
+		err := w.disks.Do(ctx, briefly(p), func() error {
+			at = recorded(ctx, name, p, st)
+			return nil
+		})
+		if err != nil { // check reports an unresponsive disk
+			return ""
+		}
+		if !isRecent(at, week) {
 			return name
 		}
 	}
@@ -120,13 +129,13 @@ func recorded(ctx context.Context, name string, p *Plan, st node.State) time.Tim
 	return time.Time{}
 }
 
-// start starts a due examination if the status shows something to examine.
-func (w *weekly) start(name string, p *Plan, s *monitor.Status) {
+// start starts a due examination when the job has caught up, so that it meets no copy that is still being filled.
+func (w *weekly) start(name string, p *Plan, isJobWell bool) (hasTried bool) {
 	if w.dueSince.IsZero() {
 		w.dueSince = time.Now()
 	}
-	if s == nil || !isFilled(s) && time.Since(w.dueSince) < fillPatience {
-		return
+	if !isJobWell && time.Since(w.dueSince) < fillPatience {
+		return false
 	}
 
 	w.name = name
@@ -136,17 +145,8 @@ func (w *weekly) start(name string, p *Plan, s *monitor.Status) {
 		w.log.Error("cannot start a weekly examination", "command", name, "err", err, "next",
 			"check the memory of this host; the service tries again")
 		w.note(1)
-		return
+		return true
 	}
 	w.child = c
-}
-
-// isFilled reports whether the node and each of its repositories and targets have received the database.
-func isFilled(s *monitor.Status) bool {
-	if s.Role == string(node.Standby) {
-		return s.LastTID != 0 && s.InOrder() && (s.Blobs == nil || s.Blobs.Whole)
-	}
-	return len(s.Copies) > 0 && !slices.ContainsFunc(s.Copies, func(c monitor.Copy) bool {
-		return !c.Standby && (c.LastTID == 0 || c.Unknown)
-	})
+	return true
 }
