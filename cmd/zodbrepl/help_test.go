@@ -150,6 +150,12 @@ func TestExamplesAreCommandLines(t *testing.T) {
 				if c.Name == "keygen" { // it needs no input, so it succeeds
 					args[len(args)-1] = t.TempDir()
 				}
+				if c.Name == "init" { // it would search this host for a site, and set that up
+					dir := t.TempDir()
+					conf := writeZEOConf(t, dir, filepath.Join(dir, "Data.fs"))
+					// It cannot create that repository, and stops before it opens a target.
+					args = append(args, conf, "-o", filepath.Join(dir, "z.yaml"), "-r", filepath.Join(conf, "repo"))
+				}
 				switch c.Name { // what has no end of its own
 				case "watch":
 					args = append(args, "--once")
