@@ -238,7 +238,7 @@ func (r restorer) adopt(ctx context.Context, db *initDatabase) error {
 // runFor runs a command as the user of a database, and returns its result. The command prints its own error.
 func (r restorer) runFor(ctx context.Context, db *initDatabase, key []byte, words ...string) (string, error) {
 	words = append(words, "--config", r.Config, "--storage", db.Name)
-	out, err := db.account().Output(ctx, key, r.out.Stderr, words...)
+	out, err := db.account().OutputWithBars(ctx, key, r.out, words...)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && ctx.Err() == nil {
 		return "", fault.New(nil, "init: %s has exited with code %d", words[0], exit.ExitCode()).
 			Remedy("correct the problem above, and run init again")

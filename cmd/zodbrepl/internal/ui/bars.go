@@ -8,6 +8,7 @@ import (
 
 	"github.com/vbauerster/mpb/v8"
 	"github.com/vbauerster/mpb/v8/decor"
+	"golang.org/x/term"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/text/plain"
@@ -19,10 +20,21 @@ type Bars struct{ *mpb.Progress }
 
 // NewBars returns nil, for no bars, unless standard error is a terminal.
 func (c *Console) NewBars() *Bars {
-	if !IsTerminal(c.Stderr) || c.JSON {
+	if !c.hasBars() {
 		return nil
 	}
 	return &Bars{mpb.New(mpb.WithOutput(fileOf(c.Stderr)), mpb.WithRefreshRate(barTick))}
+}
+
+func (c *Console) hasBars() bool { return IsTerminal(c.Stderr) && !c.JSON }
+
+// BarsSize returns the size of the terminal that shows the bars. ok is false if there is none.
+func (c *Console) BarsSize() (columns, rows int, ok bool) {
+	if !c.hasBars() {
+		return 0, 0, false
+	}
+	columns, rows, err := term.GetSize(int(fileOf(c.Stderr).Fd()))
+	return columns, rows, err == nil
 }
 
 // LogWriter writes log lines above the bars while bars are shown.

@@ -13,9 +13,12 @@ import (
 	"os/exec"
 	"os/user"
 	"strconv"
+	"sync"
 	"syscall"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/sys/kernel"
 )
 
 // KeyPath is the path by which a child reads the key that it was handed.
@@ -44,15 +47,43 @@ func (a Account) Name() string {
 // Output runs a command of this program, and returns its standard output. The child can read key, unless that is nil,
 // at KeyPath. stderr may be nil.
 func (a Account) Output(ctx context.Context, key []byte, stderr io.Writer, words ...string) ([]byte, error) {
+	if stderr != nil {
+		stderr = struct{ io.Writer }{stderr} // through a pipe: the other user must not get root's terminal
+	}
+	return a.output(ctx, key, stderr, words...)
+}
+
+// OutputWithBars is Output for a command that shows its progress, if the console does. The child then gets a terminal
+// of its own, from which it cannot read what the person types.
+func (a Account) OutputWithBars(ctx context.Context, key []byte, out *ui.Console, words ...string) ([]byte, error) {
+	columns, rows, hasBars := out.BarsSize()
+	if !hasBars {
+		return a.Output(ctx, key, out.Stderr, words...)
+	}
+	screen, tty, err := kernel.OpenTerminal(columns, rows)
+	if err != nil { // the command works without bars
+		return a.Output(ctx, key, out.Stderr, words...)
+	}
+	defer screen.Close()
+
+	var copying sync.WaitGroup
+	copying.Go(func() {
+		_, _ = io.Copy(out.Stderr, screen) // it ends with EIO when tty is closed
+		_, _ = io.Copy(io.Discard, screen) // a console that is gone must not block the child
+	})
+	defer copying.Wait()
+	defer tty.Close()
+	return a.output(ctx, key, tty, words...)
+}
+
+func (a Account) output(ctx context.Context, key []byte, stderr io.Writer, words ...string) ([]byte, error) {
 	cmd, closeKey, err := a.command(ctx, key, words...)
 	if err != nil {
 		return nil, err
 	}
 	defer closeKey()
 
-	if stderr != nil {
-		cmd.Stderr = struct{ io.Writer }{stderr} // through a pipe: the other user must not get root's terminal
-	}
+	cmd.Stderr = stderr
 	return cmd.Output()
 }
 
