@@ -76,8 +76,57 @@ func (s Systemd) Survey(ctx context.Context, databases []string) (Old, error) {
 		if err != nil {
 			return old, err
 		}
+		for _, job := range timedJobs {
+			if slices.Contains(old.Units, "zodbrepl-"+job+".timer") {
+				if err := s.refuseOwnOptions(ctx, job, name, old.Earlier[name]); err != nil {
+					return old, err
+				}
+			}
+		}
 	}
 	return old, nil
+}
+
+// timedJobs have one timer each for all databases.
+var timedJobs = []string{"prune", "verify", "drill"}
+
+// refuseOwnOptions refuses the unit of a timed job if it has options or settings that the service of a database, which
+// inherits from e, would not have. For prune, those may be a longer retention.
+func (s Systemd) refuseOwnOptions(ctx context.Context, job, database string, e Earlier) error {
+	name := "zodbrepl-" + job + ".service"
+	u, err := s.show(ctx, name)
+	if err != nil {
+		return err
+	}
+
+	var all []assignment
+	for _, path := range strings.Fields(u["FragmentPath"] + " " + u["DropInPaths"]) {
+		text, err := durable.ReadFile(path, maxFile)
+		if err != nil {
+			return err
+		}
+		for _, a := range assignmentsOf(string(text)) {
+			if a.name == "ExecStart" && a.value != "" && !strings.HasSuffix(a.value, "zodbrepl "+job) {
+				return ownCommandLine(path)
+			}
+			all = append(all, a)
+		}
+	}
+
+	_, env := s.accountOf(all, database)
+	for _, variable := range env {
+		if setting, _, _ := strings.Cut(variable, "="); strings.HasPrefix(setting, "ZODBREPL_") &&
+			!slices.Contains(e.Env, variable) {
+			return fault.New(fault.Refused, "%s has its own %s, which the service would not", name, setting).
+				Remedy("write that setting into the configuration, remove it from the unit, and run init again")
+		}
+	}
+	return nil
+}
+
+func ownCommandLine(path string) error {
+	return fault.New(fault.Refused, "%s runs its own command line, which the service would not", path).
+		Remedy("write its options into the configuration, remove them there, and run init again")
 }
 
 // unit has the properties that systemctl show prints.
@@ -131,8 +180,7 @@ func (s Systemd) earlier(ctx context.Context, database string, inUse []string) (
 		isTemplate, isForAll := i == 0, filepath.Base(filepath.Dir(path)) == "service.d"
 		for _, a := range assignmentsOf(string(text)) {
 			if isOld && a.name == "ExecStart" && !isReleasedCommand(a.value) {
-				return e, fault.New(fault.Refused, "%s runs its own command line, which the service would not", path).
-					Remedy("write its options into the configuration, remove them there, and run init again")
+				return e, ownCommandLine(path)
 			}
 			isDefaultUser := a.name == "User" && !isOld && (isTemplate || filepath.Base(path) == ownDropIn)
 			if isDefaultUser || isTemplate && !a.isAboutAccount() {

@@ -142,6 +142,25 @@ func TestAUnitWithItsOwnOptionsIsNotReplaced(t *testing.T) {
 	}
 }
 
+func TestATimerWhoseJobHasItsOwnOptionsIsNotReplaced(t *testing.T) {
+	for _, c := range []struct {
+		job, settings string
+		want          error
+	}{
+		{"prune", "ExecStart=\nExecStart=zodbrepl prune --keep-yearly 10", fault.Refused},
+		{"prune", "Environment=ZODBREPL_KEEP_YEARLY=10", fault.Refused},
+		{"drill", "ExecStart=\nExecStart=zodbrepl drill --key /media/recovery.key", fault.Refused},
+		{"verify", "ExecStart=\nExecStart=/usr/local/bin/zodbrepl verify\nUser=plone", nil},
+		{"prune", "Environment=ZODBREPL_KEEP_LAST=3", nil}, // as the backups have it
+	} {
+		h := newHost(t, "zodbrepl-live@main.service", "zodbrepl-"+c.job+".timer")
+		h.write("etc/systemd/system/zodbrepl-live@.service.d/a.conf", "[Service]\nEnvironment=ZODBREPL_KEEP_LAST=3\n")
+		h.write("etc/systemd/system/zodbrepl-"+c.job+".service.d/a.conf", "[Service]\n"+c.settings+"\n")
+		_, err := h.convert(t.Context())
+		require.ErrorIs(t, err, c.want, c.settings)
+	}
+}
+
 func TestADropInHasWhatTheTemplateLacks(t *testing.T) {
 	for want, s := range map[string]Service{
 		"":                                     {User: "zope", Writes: []string{"/srv/zeo", "/homes"}},
