@@ -27,6 +27,10 @@ type sitePolicy struct {
 
 	unknown  string // a target that has backups, or may have, whose retention is not known; "": none
 	unpruned string // a target that its master does not prune; "": none
+
+	// other is a target to which this host would apply other rules than its master's, otherRules; "": none.
+	other      string
+	otherRules []siterecord.Rule
 }
 
 // readPolicy returns the policy that the master has recorded in the followed target of each database.
@@ -48,6 +52,8 @@ func (c policyChooser) readPolicy(ctx context.Context) (p sitePolicy) {
 				p.unpruned = target.Name
 			} else if !p.isRecorded {
 				p.unknown = target.Name
+			} else if !haveSameRules(rules, p.rulesFor(target)) {
+				p.other, p.otherRules = target.Name, rules
 			}
 		}
 	}
@@ -55,6 +61,19 @@ func (c policyChooser) readPolicy(ctx context.Context) (p sitePolicy) {
 		p.isRecorded, p.rules = false, nil
 	}
 	return p
+}
+
+// rulesFor returns the rules in the URL of a target, or else those of the site.
+func (p sitePolicy) rulesFor(target site.Address) (own []siterecord.Rule) {
+	for name, values := range optionsOf(target) {
+		if strings.HasPrefix(name, "keep-") {
+			own = append(own, siterecord.Rule{Name: name, Value: values[0]})
+		}
+	}
+	if own == nil {
+		return p.rules
+	}
+	return own
 }
 
 // policyText returns the settings for monitoring, full backups and retention that a database does not inherit.
@@ -111,6 +130,10 @@ func textOfRules(rules []siterecord.Rule) (text string) {
 	return text
 }
 
+func lineOfRules(rules []siterecord.Rule) string {
+	return strings.Join(strings.Fields(textOfRules(rules)), " ")
+}
+
 func haveSameRules(a, b []siterecord.Rule) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(r siterecord.Rule) bool { return !slices.Contains(b, r) })
 }
@@ -141,9 +164,12 @@ func (c policyChooser) choosePruning(p sitePolicy, has config.Storage) (prunes, 
 			"and prune from the master to %s", p.unknown, c.Config)
 	case p.unpruned != "":
 		c.warn("the master does not prune %s, so prune-targets is off here too", p.unpruned)
+	case p.other != "":
+		c.warn("%s has its own retention (%s), so prune-targets is off; "+review, p.other, lineOfRules(p.otherRules),
+			c.Config)
 	case p.isRecorded && app.Keeps(has) && !haveSameRules(rulesOf(has), p.rules):
-		c.warn("the site has another retention (%s), so prune-targets is off; "+review,
-			strings.Join(strings.Fields(textOfRules(p.rules)), " "), c.Config)
+		c.warn("the site has another retention (%s), so prune-targets is off; "+review, lineOfRules(p.rules),
+			c.Config)
 	default:
 		return true, true
 	}
