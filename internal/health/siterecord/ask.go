@@ -66,7 +66,7 @@ func Ask(ctx context.Context, target backend.Source, o AskOptions) (Report, erro
 		return Report{}, err
 	}
 
-	left := min(silence-age, silence) // a sign may be dated ahead
+	left := min(Silence-age, Silence) // a sign may be dated ahead
 	if left <= 0 {
 		return first.afterSilence(ctx, target)
 	}
@@ -137,7 +137,7 @@ func (s signs) age(ctx context.Context, target backend.Source) (time.Duration, e
 // watch returns as soon as the target has a new sign, or else after a time.
 func (s signs) watch(ctx context.Context, target backend.Source, limit time.Duration) (Report, error) {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
-		if err := clock.Sleep(ctx, min(watchEvery, time.Until(end))); err != nil {
+		if err := clock.Sleep(ctx, min(watchEvery, RenewEvery, time.Until(end))); err != nil {
 			return Report{}, err
 		}
 		now, err := observe(ctx, target, s.sight.Hint())
@@ -156,7 +156,7 @@ func (s signs) watch(ctx context.Context, target backend.Source, limit time.Dura
 // afterSilence returns the report for a master that has left no sign for the time of silence.
 func (s signs) afterSilence(ctx context.Context, target backend.Source) (Report, error) {
 	switch {
-	case s.record.master != masterIn(s.sight), s.head.Created.Sub(s.record.Seen) > silence:
+	case s.record.master != masterIn(s.sight), s.head.Created.Sub(s.record.Seen) > Silence:
 		return s.report(Unknown, "%s last backed up at %s, and leaves no sign of life while it is idle"), nil
 	case !s.record.IsLive:
 		return s.report(Unknown, "%s backs up by cron or a timer, last at %s, and its next run may still come"), nil

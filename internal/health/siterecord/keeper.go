@@ -38,7 +38,7 @@ func (k Keeper) AfterShipment(ctx context.Context) {
 // Run renews the record for a live backup until ctx ends, also during the hours of a full backup. shipped receives a
 // value after each shipment that has succeeded.
 func (k Keeper) Run(ctx context.Context, shipped <-chan struct{}) {
-	tick := time.NewTicker(checkEvery)
+	tick := time.NewTicker(min(checkEvery, RenewEvery))
 	defer tick.Stop()
 	var last record
 	for {
@@ -73,7 +73,7 @@ func (k Keeper) renew(ctx context.Context, last record, o occasion) record {
 	}
 	next := record{Format: format, Seen: now.UTC().Truncate(time.Second), IsLive: o.isLive, settings: policy.stored()}
 	isSame := next.IsLive == last.IsLive && next.TimeZone == last.TimeZone && next.hasSameRetention(last.settings)
-	if isSame && next.Seen.Sub(last.Seen).Abs() < renewEvery {
+	if isSame && next.Seen.Sub(last.Seen).Abs() < RenewEvery {
 		return last
 	}
 
@@ -118,7 +118,7 @@ func (k Keeper) write(ctx context.Context, next record, o occasion) (_ record, i
 		return next, false, nil
 	case !o.isShipped && old.master != next.master:
 		return next, false, nil
-	case !o.isLive && old.IsLive && old.master == next.master && next.Seen.Sub(old.Seen).Abs() < silence:
+	case !o.isLive && old.IsLive && old.master == next.master && next.Seen.Sub(old.Seen).Abs() < Silence:
 		if isLive, _ := repository.IsLive(k.Repository); isLive { // this command runs beside it
 			return next, false, nil
 		}

@@ -25,11 +25,14 @@ const (
 	fileName = "zodbrepl.site"
 	maxFile  = 16 << 10
 	format   = 1
+)
 
-	// renewEvery is how often a master rewrites the record. Each time costs two requests, and a version in a bucket.
-	renewEvery = 5 * time.Minute
-	// silence is the time without a sign after which a live backup has ended. It leaves room for some retries.
-	silence = renewEvery + 2*time.Minute
+// The intervals of the signs of life. All hosts of a site must agree on them, so only tests change them.
+var (
+	// RenewEvery is how often a master rewrites the record. Each time costs two requests, and a version in a bucket.
+	RenewEvery = 5 * time.Minute
+	// Silence is the time without a sign after which a live backup has ended. It leaves room for some retries.
+	Silence = RenewEvery + 2*time.Minute
 )
 
 // record is the content of the file.
