@@ -22,6 +22,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/setup/units"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/node"
@@ -31,14 +32,15 @@ import (
 // one of them. Each has a systemd that runs the service.
 type hosts struct {
 	*offsite
+	store    *s3test.Memory // has BUCKET
 	current  string
 	services map[string]*process
 	enabled  []string // old units
 }
 
 func newHosts(t *testing.T) *hosts {
-	s, _ := withBucket(t)
-	h := &hosts{offsite: s, services: map[string]*process{}}
+	s, store := withBucket(t)
+	h := &hosts{offsite: s, store: store, services: map[string]*process{}}
 	t.Setenv("TZ", "Europe/Berlin")
 	for _, name := range []string{"a", "b", "c"} {
 		dir := site.Absolute(name)
@@ -198,9 +200,23 @@ func TestInitStoresOnlyAnAccessKeyThatWorks(t *testing.T) {
 	require.Contains(t, h.init("a", 1, "--target BUCKET --encrypt --start"), "AWS_ACCESS_KEY_ID")
 	require.NoDirExists(t, "a/etc/keys")
 
+	h.store.With(func(c *s3test.Contents) {
+		c.Intercept = func(r *s3test.Request) s3test.Fault {
+			if strings.Contains(r.Header.Get("Authorization"), "mistyped") {
+				return s3test.Fault{Status: http.StatusForbidden, Code: "InvalidAccessKeyId"}
+			}
+			return s3test.Fault{}
+		}
+	})
+	t.Setenv("AWS_ACCESS_KEY_ID", "mistyped")
+	h.init("a", 1, "--target BUCKET --encrypt --start")
+	require.NoDirExists(t, "a/etc/access-keys")
+
 	t.Setenv("AWS_ACCESS_KEY_ID", id)
 	out := h.init("a", 0, "--target BUCKET --encrypt --start")
 	require.Regexp(t, `(?m)^  \S+ run --storage main`, out, "there is no systemd")
+	t.Setenv("AWS_ACCESS_KEY_ID", "mistyped")
+	require.Contains(t, h.init("a", 0, "--target BUCKET --encrypt --start"), "is not stored")
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	h.run(0, "backup --config a/etc/z.yaml")
 }

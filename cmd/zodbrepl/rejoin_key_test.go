@@ -87,7 +87,16 @@ func TestStatusNotesARecoveryKeyWhileItIsOnTheMaster(t *testing.T) {
 	status := s.run(0, "status")
 	require.Regexp(t, `^OK `, status)
 	require.Contains(t, status, note)
-	require.Contains(t, status, "rm "+site.Absolute("keys/recovery.key"))
-	require.NoError(t, os.Remove("keys/recovery.key"))
-	require.NotContains(t, s.run(0, "status"), note)
+	require.Contains(t, status, "zodbrepl init --key COPY\n")
+
+	t.Setenv("ZODBREPL_CONFIG", "")
+	step := "init --key COPY -o " + site.Absolute("site.yaml")
+	require.Contains(t, s.run(0, "status --config site.yaml"), step)
+	require.NoError(t, os.WriteFile("out/copy.key", s.read("keys/recovery.key"), 0o600))
+	s.run(0, strings.Replace(step, "COPY", "out/copy.key", 1))
+	require.NotContains(t, s.run(0, "status --config site.yaml"), note)
+
+	s.run(0, "keygen -o out/other")
+	require.NoError(t, os.Rename("out/other/recovery.key", "keys/recovery.key"))
+	require.NotContains(t, s.run(0, "status --config site.yaml"), note, "that key is another site's")
 }

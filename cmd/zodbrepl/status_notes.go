@@ -18,7 +18,11 @@ func (o observed) siteNotes(ctx context.Context, s monitor.Status, st node.State
 		return nil
 	}
 	if path, target := o.DB.SpareRecoveryKey(); path != "" {
-		step := fault.Stepf("copy it to two places that survive the loss of this site, then: rm %s", fault.Quote(path))
+		confirm := fault.Run("init", "--key", "COPY")
+		if config := o.Advisor().Config; config != "" {
+			confirm = confirm.With("-o", config)
+		}
+		step := fault.Stepf("copy it to two places that survive the loss of this site, then as root: %s", confirm)
 		notes = append(notes, coverage.Note{Kind: "recovery-key", Repository: target.Name, Step: step,
 			Remedy: step.String(), Message: "can be recovered only with " + path + ", which is still on this master"})
 	}

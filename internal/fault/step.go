@@ -139,6 +139,7 @@ var placeholders = map[string]string{
 	KeptCount:      "the number of the newest backups to keep; zodbrepl list shows them",
 	"MOMENT":       "the recovery point",
 	"RECOVERY.KEY": "the path of recovery.key: writer.key cannot decrypt",
+	"COPY":         "the path of a copy of recovery.key that you have stored elsewhere",
 	"SSH-COMMAND":  "the command with which this host reaches that server",
 }
 

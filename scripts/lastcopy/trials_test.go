@@ -38,6 +38,9 @@ const (
 	inPlace = "ZODBREPL_DATA=$SITE/a/Data.fs ZODBREPL_BLOBS=$SITE/a/blobs ZODBREPL_REPOSITORY=$SITE/repo " +
 		"ZODBREPL_CODEC=none recover --in-place"
 	recoverSpare = "recover -r repo -o b/Data.fs --blobs b/blobs"
+
+	initKey     = "init -o etc/z.yaml --key "
+	recoveryKey = "etc/keys/recovery.key"
 )
 
 var (
@@ -131,6 +134,14 @@ func (s *site) resumeLive(delivered commit) trial {
 		loss:   func(int) error { return errors.Join(s.recovers("repo", delivered), s.recovers("share", delivered)) }}
 }
 
+// encrypt makes a the master of an encrypted share, and returns the text of its only recovery.key.
+func (s *site) encrypt() []byte {
+	s.write("etc/z.yaml", []byte(strings.ReplaceAll("data: $SITE/a/Data.fs\nblobs: $SITE/a/blobs\n"+
+		"repository: $SITE/repo\ntargets: [$SITE/share]\nkey: $SITE/etc/keys/writer.key\n", "$SITE", s.dir)))
+	s.begin("keygen -o etc/keys", "backup --config etc/z.yaml --nice none")
+	return s.read(recoveryKey)
+}
+
 // never is the end of the work of a service that must refuse.
 func never() bool { return false }
 
@@ -190,6 +201,29 @@ var trials = map[string]func(s *site) trial{
 		s.damage("repo/" + blob.Store.Path(2, later.tid))
 		return trial{line: inPlace + " --at " + back.tid.String(),
 			loss: func(int) error { return s.keeps("a", commit{blob: later.blob}) }}
+	},
+	"init removes recovery.key for a copy": func(s *site) trial {
+		key := s.encrypt()
+		s.write("b/copy.key", key)
+		return trial{line: initKey + "b/copy.key", isDone: func() bool { return !s.has(recoveryKey) },
+			loss: func(code int) error {
+				if code == 0 && s.has(recoveryKey) && strings.Contains(s.output, "has only writer.key") {
+					return errors.New("recovery.key is still there")
+				}
+				return s.keeps("b", commit{raw: key})
+			}}
+	},
+	"init is given recovery.key itself as the copy": func(s *site) trial {
+		key := s.encrypt()
+		return trial{line: initKey + recoveryKey, code: 2,
+			always: func(tr tracer) bool { return tr.at.access == access{"stat", recoveryKey} && !tr.how.lasts },
+			loss:   func(int) error { return s.keeps("etc", commit{raw: key}) }}
+	},
+	"init is given another site's key as the copy": func(s *site) trial {
+		key := s.encrypt()
+		s.run("keygen -o b/keys")
+		return trial{line: initKey + "b/keys/recovery.key", code: 2,
+			loss: func(int) error { return s.keeps("etc", commit{raw: key}) }}
 	},
 	"recover extends an earlier recovery": func(s *site) trial {
 		first, last := s.begin(backup), s.store("a", 2)

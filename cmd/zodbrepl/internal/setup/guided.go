@@ -157,15 +157,17 @@ func (s *setup) runAdjustment(ctx context.Context) error {
 	if err := s.keys.checkCopy(); err != nil {
 		return err
 	}
+	if s.keys.typed != nil && s.keys.configured == nil { // the host has lost its key, so only the targets can tell
+		if err := s.copies.surveyTargets(ctx); err != nil {
+			return err
+		}
+	}
 
 	if err := s.alerts.setAlerts(ctx); err != nil {
 		return err
 	}
 	if s.keys.typed != nil {
-		if err := s.keys.keepKeys(ctx); err != nil {
-			return err
-		}
-		if err := s.changeSettings(s.keys.keyChanges()); err != nil {
+		if err := s.replaceKey(ctx); err != nil {
 			return err
 		}
 		if err := s.keys.giveUpRecoveryKey(ctx, s.keys.typed); err != nil {
@@ -177,4 +179,17 @@ func (s *setup) runAdjustment(ctx context.Context) error {
 		db.Account = db.account().Name()
 	}
 	return s.out.Report(s.Result, s.printRest)
+}
+
+// replaceKey gives a master its writer.key, unless the configuration has that already. Such a key keeps its owner, as
+// a job may run as another user than that of Data.fs.
+func (s *setup) replaceKey(ctx context.Context) error {
+	changes := s.keys.keyChanges()
+	if s.keys.configured != nil && changes == nil {
+		return nil
+	}
+	if err := s.keys.keepKeys(ctx); err != nil {
+		return err
+	}
+	return s.changeSettings(changes)
 }

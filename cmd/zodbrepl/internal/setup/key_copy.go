@@ -14,14 +14,17 @@ import (
 
 // checkCopy refuses a --key that is given only to confirm a copy, and is none.
 func (k *keyring) checkCopy() error {
-	typed, left := k.typed, k.leftRecoveryKey()
 	switch {
-	case typed == nil:
+	case k.typed == nil:
 		return nil
 	case k.hasStandby():
 		return fault.New(fault.Refused, "init: this host is a standby, which needs its recovery.key")
 	}
-	return proveCopy(typed, left)
+	left, err := k.leftRecoveryKey()
+	if err != nil {
+		return err
+	}
+	return proveCopy(k.typed, left)
 }
 
 // proveCopy returns an error unless a key could replace the recovery.key of this host, which may be nil.
@@ -45,7 +48,14 @@ func (k *keyring) giveUpRecoveryKey(ctx context.Context, proof *heldKey) (err er
 	if k.hasStandby() {
 		return nil
 	}
-	left := k.leftRecoveryKey()
+	left, err := k.leftRecoveryKey()
+	if err != nil && proof == nil { // the host is set up, and status keeps its note
+		k.warn("%s", fault.Line(err))
+		return nil
+	}
+	if err != nil {
+		return err
+	}
 	if proof != nil && proveCopy(proof, left) != nil {
 		proof = nil
 	}
@@ -80,9 +90,7 @@ func (k *keyring) giveUpRecoveryKey(ctx context.Context, proof *heldKey) (err er
 
 func (k *keyring) isKeyInUse(path string) bool {
 	return slices.ContainsFunc(k.Databases, func(db *initDatabase) bool {
-		return slices.ContainsFunc(append(db.copies(), db.from), func(a site.Address) bool {
-			return a.Name != "" && site.IsSamePath(a.WithKey(db.configuredKey).Key, path)
-		})
+		return site.Of(db.settings).UsesKey(path)
 	})
 }
 

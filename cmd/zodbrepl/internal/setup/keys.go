@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/config"
@@ -37,8 +38,15 @@ func readKey(path string) (*heldKey, error) {
 	if !isPipe {
 		text, err = durable.ReadFile(path, keyinput.MaxKey)
 	}
-	file, _ := os.Stat(path)
-	return &heldKey{key, path, file, text}, err
+	if err != nil {
+		return nil, err
+	}
+
+	file, err := os.Stat(path) // without it, a key would pass for a copy of itself
+	if err != nil && !(isPipe && errors.Is(err, fs.ErrNotExist)) {
+		return nil, err
+	}
+	return &heldKey{key, path, file, text}, nil
 }
 
 // readKeyIfPresent returns nil if there is no such file.
@@ -105,9 +113,26 @@ func (k *keyring) planKeys() (err error) {
 	if err != nil {
 		return err
 	}
+	if path := k.namedInDirectory(); kept == nil && path != "" { // any key that init wrote would take its place
+		return fault.New(fault.Usage, "init: %s names the key %s, which is missing", k.Config, path).
+			Remedy("first give your copy of recovery.key, without --target: %s", k.initCommand("--key", "COPY"))
+	}
 	k.opening = cmp.Or(k.typed, kept)
 	k.areNew = k.opening == nil
 	return refuseOtherKey(k.typed, kept)
+}
+
+// namedInDirectory returns a key in the directory that a database of the existing configuration uses, or "".
+func (k *keyring) namedInDirectory() string {
+	file, _ := app.ReadConfig(k.Config) // planConfig reports an error
+	for _, st := range file.Storages {
+		for _, path := range []string{k.path(encrypted.WriterFile), k.path(encrypted.RecoveryFile)} {
+			if site.Of(st).UsesKey(path) {
+				return path
+			}
+		}
+	}
+	return ""
 }
 
 // kept returns the stronger one of the keys in the directory, nil if there is none.
@@ -256,7 +281,7 @@ func (k *keyring) keepKeys(ctx context.Context) error {
 	owner := k.Databases[0].owner.File
 	recovery, writer := k.path(encrypted.RecoveryFile), k.path(encrypted.WriterFile)
 	if err := k.makeKeyDirectory(ctx, owner); err != nil {
-		return fault.Unwritable(k.dir, err, "run init again")
+		return err
 	}
 
 	var err error
@@ -279,7 +304,7 @@ func (k *keyring) keepKeys(ctx context.Context) error {
 
 	for _, path := range []string{writer, recovery} {
 		key, err := readKeyIfPresent(path)
-		if key != nil && app.UIDOf(key.file) != app.UIDOf(owner) {
+		if key != nil && isOnlyRoots(key.file) && app.UIDOf(owner) != 0 { // any other key may have readers
 			err = durable.WriteSecret(path, key.text, owner)
 		}
 		if err != nil {
@@ -292,11 +317,15 @@ func (k *keyring) keepKeys(ctx context.Context) error {
 	return nil
 }
 
+func isOnlyRoots(key fs.FileInfo) bool {
+	return key != nil && app.UIDOf(key) == 0 && key.Mode()&0o044 == 0
+}
+
 // makeKeyDirectory creates the directory of the keys, or opens one to the service that root has made for himself.
 func (k *keyring) makeKeyDirectory(ctx context.Context, owner fs.FileInfo) error {
 	setRights := func(d *os.File) error { return durable.SetRights(d, owner, 0o700) }
 	if err := k.makeDirAll(ctx, k.dir, setRights); err != nil {
-		return err
+		return fault.Unwritable(k.dir, err, "run init again")
 	}
 	d, err := durable.OpenDir(k.dir)
 	if err != nil {
@@ -304,8 +333,19 @@ func (k *keyring) makeKeyDirectory(ctx context.Context, owner fs.FileInfo) error
 	}
 	defer d.Close()
 	fi, err := d.Stat()
-	if err != nil || app.UIDOf(fi) != 0 || fi.Mode()&0o011 != 0 {
+	if err != nil || app.UIDOf(fi) != 0 || fi.Mode()&0o011 != 0 || app.UIDOf(owner) == 0 {
 		return err
+	}
+
+	names, err := d.Readdirnames(0)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if !strings.HasPrefix(name, encrypted.WriterFile) && !strings.HasPrefix(name, encrypted.RecoveryFile) {
+			return fault.New(nil, "init: the service needs %s, in which root keeps %s to himself", k.dir, name).
+				Remedy("move root's own files out of that directory, and run init again")
+		}
 	}
 	return setRights(d)
 }
@@ -325,7 +365,8 @@ func (k *keyring) rereadKey() (err error) {
 
 // decrypting returns the key with which init can decrypt the targets, nil if it has none.
 func (k *keyring) decrypting() *heldKey {
-	for _, key := range []*heldKey{k.opening, k.configured, k.leftRecoveryKey()} {
+	left, _ := k.leftRecoveryKey() // giveUpRecoveryKey reports the error
+	for _, key := range []*heldKey{k.opening, k.configured, left} {
 		if key != nil && key.CanRecover() {
 			return key
 		}
@@ -334,18 +375,18 @@ func (k *keyring) decrypting() *heldKey {
 }
 
 // leftRecoveryKey returns the recovery.key beside the configured key, nil if there is none of this site.
-func (k *keyring) leftRecoveryKey() *heldKey {
+func (k *keyring) leftRecoveryKey() (*heldKey, error) {
 	path := k.configuredKeyPath()
 	if path == "" {
-		return nil
+		return nil, nil
 	}
-	has, err := encrypted.ReadKey(path)
-	if err != nil {
-		return nil
+	has, err := readKeyIfPresent(path)
+	if has == nil {
+		return nil, err
 	}
 	left, err := readKeyIfPresent(recoveryKeyBeside(path))
-	if err != nil || left == nil || !left.CanRecover() || left.ID() != has.ID() {
-		return nil
+	if left == nil || !left.CanRecover() || left.ID() != has.ID() {
+		return nil, err
 	}
-	return left
+	return left, nil
 }

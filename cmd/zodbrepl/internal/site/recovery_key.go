@@ -25,17 +25,26 @@ func (d Database) SpareRecoveryKey() (path string, target Address) {
 	for _, target := range d.Configured.Targets {
 		target = d.Configured.keyed(target, d.Configured.Key)
 		path := filepath.Join(filepath.Dir(target.Key), encrypted.RecoveryFile)
-		if _, err := os.Lstat(path); err != nil || !target.IsSealed() {
+		if _, err := os.Lstat(path); err != nil || !target.IsSealed() || isOfAnotherPair(path, target.Key) {
 			continue
 		}
-		if !slices.ContainsFunc(all, func(s Settings) bool { return s.usesKey(path) }) {
+		if !slices.ContainsFunc(all, func(s Settings) bool { return s.UsesKey(path) }) {
 			return path, target
 		}
 	}
 	return "", Address{}
 }
 
-func (s Settings) usesKey(path string) bool {
+// isOfAnotherPair reports whether a file is known not to be the recovery.key of a writer.key. The user who asks may
+// not be allowed to read it.
+func isOfAnotherPair(path, writer string) bool {
+	key, err1 := encrypted.ReadKey(path)
+	own, err2 := encrypted.ReadKey(writer)
+	return err1 == nil && err2 == nil && (key.ID() != own.ID() || !key.CanRecover())
+}
+
+// UsesKey reports whether the settings name a key file.
+func (s Settings) UsesKey(path string) bool {
 	return IsSamePath(s.Key, path) ||
 		slices.ContainsFunc(s.Addresses(), func(a Address) bool { return IsSamePath(a.Key, path) })
 }
