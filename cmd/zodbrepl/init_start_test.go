@@ -454,7 +454,7 @@ func TestInitChangesOnlyAlertsThatWork(t *testing.T) {
 
 	h.run(2, line+"--mail=-f")
 	h.run(2, line+"--ping example.org")
-	h.run(1, line+"--ping "+url+"/wrong")
+	require.NotContains(t, h.run(1, line+"--ping "+url+"/wrong-secret"), "wrong-secret")
 	require.Equal(t, before, h.config("a"))
 
 	pings.Store(0)

@@ -3,9 +3,9 @@
 package kernel
 
 import (
-	"errors"
 	"os"
+	"syscall"
 )
 
-// OpenTerminal returns errors.ErrUnsupported.
-func OpenTerminal(int, int) (screen, tty *os.File, err error) { return nil, nil, errors.ErrUnsupported }
+// OpenTerminal fails with ENOSYS.
+func OpenTerminal(int, int) (screen, tty *os.File, err error) { return nil, nil, syscall.ENOSYS }
