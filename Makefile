@@ -170,7 +170,7 @@ hosts: ## the runbooks, systemd, Pacemaker, keepalived, the packages and the ima
 	scripts/debian.sh strace systemd-analyze:systemd dbus-daemon:dbus pkcheck:polkitd sftp:openssh-client \
 		xmllint:libxml2-utils keepalived curl rpm $(CLUSTER_NEEDS)
 	scripts/interop/container/tools.sh
-	CGO_ENABLED=0 $(GOTEST) -tags interop -timeout 30m $(GOTESTFLAGS) $(HOSTS)
+	CGO_ENABLED=0 $(GOTEST) -tags interop -timeout 45m $(GOTESTFLAGS) $(HOSTS)
 
 # The guests wait for leases and grace periods much of the time, so all tests run at once.
 .PHONY: mounts

@@ -34,11 +34,12 @@ WantedBy=multi-user.target
 	// mail stands for the host's mail program.
 	mail = "#!/bin/sh\n{ echo \"$(id -un): $*\"; cat; } >>/var/mail/sent\n"
 
-	// upload commits a blob with the text of its argument.
+	// upload commits a blob with the text of its argument, and prints the id of that transaction.
 	upload = `import sys, ZEO, ZODB.blob
 db = ZEO.DB(8100, blob_dir="/var/tmp/blobs")
 with db.transaction() as connection:
     connection.root()[sys.argv[1]] = ZODB.blob.Blob(sys.argv[1].encode())
+print(db.lastTransaction().hex())
 db.close()`
 
 	// hashes prints the hashes of the database and of its blobs.
@@ -60,9 +61,10 @@ db.close()`
 // reader is a site with the real Plone database, a real ZEO server and a real bucket, whose operator reads the guide.
 type reader struct {
 	*site
-	made  string
-	key   string   // the operator's copy of recovery.key
-	pings sync.Map // the paths that the dead man's switch has got
+	made      string
+	key       string   // the operator's copy of recovery.key
+	undoneTID string   // the transaction that the rollback has undone
+	pings     sync.Map // the paths that the dead man's switch has got
 }
 
 // followTheGuide does every section of the guide in its order, and undoes a bad edit beside the service.
@@ -83,6 +85,7 @@ func followTheGuide(t *testing.T, made string) {
 	r.getsAlerts(bms1)
 	r.getsAFileBack(bms1)
 	r.recoversTheSite(bms1, bms2)
+	r.losesTheDisk(bms1, bms2)
 	r.survivesReboots(bms1, bms2)
 	r.refusesARehearsal(bms3, bms1, bms2)
 	r.failsOver(bms1, bms2)
@@ -162,9 +165,9 @@ func (r *reader) cut(m *machine.Machine) {
 	r.up = slices.DeleteFunc(r.up, func(other *machine.Machine) bool { return other == m })
 }
 
-func (r *reader) upload(m *machine.Machine, text string) {
+func (r *reader) upload(m *machine.Machine, text string) (tid string) {
 	r.t.Helper()
-	output(r.t, m.Command("/opt/zope/bin/python", "/srv/upload.py", text))
+	return output(r.t, m.Command("/opt/zope/bin/python", "/srv/upload.py", text))
 }
 
 // requireSame waits until a standby has the Data.fs and the blobs of its master.
@@ -270,7 +273,8 @@ func (r *reader) getsAFileBack(master *machine.Machine) {
 func (r *reader) recoversTheSite(master, standby *machine.Machine) {
 	r.chooseNow()
 	want := r.sh(master, hashes)
-	r.replicates(master, standby, undone)
+	r.undoneTID = r.upload(master, undone)
+	r.requireSame(standby, master)
 
 	r.follow(r.steps("Recover the whole site")...)
 	require.Equal(r.t, want, r.sh(master, hashes))
@@ -278,6 +282,22 @@ func (r *reader) recoversTheSite(master, standby *machine.Machine) {
 	require.Empty(r.t, r.sh(master, "find /srv/zeo -name '*.replaced*'"), "the guide removes nothing there")
 	r.sh(standby, "rm -r /srv/zeo/Data.fs.diverged-*")
 	r.requireWell()
+}
+
+// losesTheDisk follows the variant of that section for a lost Data.fs.
+func (r *reader) losesTheDisk(master, standby *machine.Machine) {
+	want := r.sh(master, hashes)
+	r.sh(master, "systemctl stop zeo; cd /srv/zeo; rm -r Data.fs* blobs")
+	r.sh(master, "zodbrepl recover --at latest --in-place; systemctl start zeo")
+	require.Equal(r.t, want, r.sh(master, hashes))
+	r.replicates(master, standby, "on a new disk")
+}
+
+// readsUndoneWork recovers a point of the first chain, which a later master has only in the bucket.
+func (r *reader) readsUndoneWork(m *machine.Machine, options string) {
+	r.t.Helper()
+	r.sh(m, "zodbrepl recover --at "+r.undoneTID+" -o old.fs --blobs old-blobs "+options)
+	r.sh(m, "grep -rqx '"+undone+"' old-blobs")
 }
 
 func (r *reader) survivesReboots(master, standby *machine.Machine) {
@@ -317,6 +337,7 @@ func (r *reader) failsOver(old, standby *machine.Machine) {
 	r.upload(standby, "after the failover")
 	r.until(standby, "zodbrepl status | grep 's3://.*: has everything'")
 	r.requireWell()
+	r.readsUndoneWork(standby, "")
 	r.pings.Clear()
 	r.requirePing(standby)
 
@@ -342,5 +363,7 @@ func (r *reader) losesAllHosts(spare, master, standby *machine.Machine) {
 	r.upload(spare, "after the restore")
 	r.until(spare, "zodbrepl status | grep 's3://.*writer.key: has everything'")
 	r.sh(spare, "test ! -e "+masterKey)
+	spare.Write("/root/recovery.key", r.key+"\n", 0o600)
+	r.readsUndoneWork(spare, "--key recovery.key")
 	r.requireWell()
 }
