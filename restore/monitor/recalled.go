@@ -117,6 +117,8 @@ func (r *recalled) Open(ctx context.Context, name string) (io.ReadCloser, error)
 	case !isRead && err == nil:
 		b, err = backend.ReadSmall(ctx, r.Source, name, backend.MaxCreate)
 		r.note(name, b, err)
+	case err != nil: // it may have failed before the reading became brief
+		r.note(name, nil, err)
 	}
 	if err != nil {
 		return nil, err

@@ -146,6 +146,15 @@ func TestASteadyCheckOfABucketNotices(t *testing.T) {
 		p.s.Delete(p.s.List("site/findings/")...)
 		require.Empty(t, p.master().Findings)
 	})
+	t.Run("a standby whose status was removed", func(t *testing.T) {
+		p := steady(t)
+		p.follow(p.open(p.from))
+		p.master()
+		p.requireBrief(p.master(), 3)
+		p.s.Delete(p.s.List("site/standby/")...)
+		require.Len(t, p.master().Copies, 2)
+		p.requireBrief(p.master(), 2)
+	})
 	t.Run("a lost head", func(t *testing.T) {
 		p := steady(t)
 		p.s.Delete("site/" + p.advance(1).Entry.Path())
