@@ -23,7 +23,7 @@ func (a *assessment) assessEvidence(c Copy) {
 	}
 	a.assessGap(c.Where, e.present.Gap)
 	audit, verify := triage.Unexamined(a.auditCommand()), triage.Unexamined(fault.Run("verify"))
-	if failure := e.present.Failure; failure != "" {
+	if failure := a.auditFailure(e); failure != "" {
 		a.Add(audit, c.Where, "%s: the last audit has failed: %s", c.Where, failure)
 	} else if a.isOverdue(a.limits.Audited, c.Complete, e.auditedAt(), e.present.Forgotten, c.usedSince()) {
 		a.Add(audit, c.Where, "%s has not been found complete %s", c.Where, sinceOrYet(c.Complete))
@@ -128,6 +128,18 @@ func (e *examinations) auditedAt() time.Time {
 		return e.present.Tried
 	}
 	return e.present.Round.Began
+}
+
+// outagePatience is how long after it was due an audit may keep meeting outages without a warning.
+const outagePatience = 48 * time.Hour
+
+// auditFailure returns why the last turn of the audit has failed, or "". The copy has just been read, so an outage is
+// over, and the audit continues by itself.
+func (a *assessment) auditFailure(e *examinations) string {
+	if e.present.WasAway && a.now.Sub(e.present.Due).Abs() < outagePatience {
+		return ""
+	}
+	return e.present.Failure
 }
 
 // verifyFailure returns why the last turn of verify has failed, or "". An outage is over once an audit has found the

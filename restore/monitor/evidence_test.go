@@ -48,6 +48,11 @@ func TestEvidenceOfAFailureOrOfRepeatedDamageIsAWarning(t *testing.T) {
 	s, err := readStatus(t, monitor.StatusOptions{Places: []monitor.Place{{Source: p.Repo, Local: string(p.Repo)}}})
 	require.NoError(t, err)
 	requireWarning(t, s.Check(monitor.Limits{}, time.Now()), "run zodbrepl backup -v,")
+
+	outages := auditstate.Record{Due: time.Now().AddDate(0, 0, -3), Tried: time.Now(), Failure: "refused",
+		WasAway: true}
+	require.NoError(t, own.Write(ctx, auditstate.Present, outages))
+	requireWarning(t, check(), "audit has failed: refused")
 }
 
 func TestEvidenceIsShownAndJudgedByItsAge(t *testing.T) {
@@ -85,6 +90,8 @@ func TestEvidenceIsShownAndJudgedByItsAge(t *testing.T) {
 			"no audit has passed yet", "", true},
 		"an audit never ends": {record{Since: old, Tried: now, Round: auditstate.Round{Began: old}}, good,
 			"found complete", "complete since", false},
+		"an outage is over": {record{Since: recent, Due: now, Tried: now, Failure: "refused", WasAway: true}, good,
+			"found complete", "", true},
 		"a finding was accepted": {record{Since: old, Tried: now, Reported: "x"}, good, "found complete", "", true},
 		"a long round advances": {good, record{Tried: recent, Round: auditstate.Round{Began: old}},
 			"verification: never; verify continues", "", false},
