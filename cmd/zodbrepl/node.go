@@ -134,11 +134,11 @@ func (o observed) readWith(ctx context.Context, running service.Record) (render.
 			s.KeepFindings(ctx, o.log, backend.Dir(dir))
 		}
 	}
-	o.assessRunning(&result.Verdict, running)
 	complete := o.Advisor().Complete
 	if result.MapCommands(complete); result.Status != nil {
 		result.Status.MapCommands(complete)
 	}
+	o.assessRunning(&result.Verdict, running)
 	return result, nil
 }
 

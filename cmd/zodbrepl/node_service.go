@@ -11,6 +11,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/triage"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timeout"
@@ -60,7 +61,7 @@ func (o observed) runningRecord(ctx context.Context) service.Record {
 // assessRunning adds the problems of the process that looks after the node to a verdict, and those of this one.
 func (o observed) assessRunning(v *monitor.Verdict, running service.Record) {
 	if running.Command == service.Command {
-		assessService(v, running)
+		assessService(v, running, o.Advisor().Complete)
 	}
 	for _, r := range []service.Record{running, o.startedWith} {
 		changed := o.changedSettings(r)
@@ -94,29 +95,26 @@ func (o observed) changedSettings(r service.Record) (changed []string) {
 	return changed
 }
 
-// assessService adds why the job of the service does not work, unless the verdict has a problem that explains it.
-func assessService(v *monitor.Verdict, r service.Record) {
-	p := r.Problem
-	isStopped := func(f monitor.Finding) bool { return f.Next == triage.WatchStopped.Next.String() }
-	if i := slices.IndexFunc(v.Findings, isStopped); i >= 0 {
-		stopped := &v.Findings[i]
-		switch {
+// assessService adds why the job of the service does not work, unless the verdict has that problem already.
+func assessService(v *monitor.Verdict, r service.Record, complete func(fault.Command) fault.Command) {
+	p, startWatch := r.Problem, triage.WatchStopped.Next.Map(complete).String()
+	isListed := slices.ContainsFunc(v.Findings, func(f monitor.Finding) bool { return f.Next == p.Next })
+	isExplained := p.Text == "" || isListed || !p.HasEnded && v.Level > monitor.Warning
+
+	if i := slices.IndexFunc(v.Findings, func(f monitor.Finding) bool { return f.Next == startWatch }); i >= 0 {
+		switch stopped := &v.Findings[i]; {
 		case r.IsPaused:
 			stopped.Next = "wait for the command that has paused the service"
-		case i > 0:
-			stopped.Next = "solve the problem above; the service then starts watch by itself"
 		case p.Text != "":
-			stopped.Text, stopped.Next = "this standby is not updated: "+p.Text, p.Next
-			v.Summary = stopped.Text
+			stopped.Next = "solve the other problems; the service then starts watch by itself"
 		default:
 			stopped.Next = "wait a moment: the service starts watch by itself"
 		}
 	}
-
-	isExplained := v.Level == monitor.Critical || v.Level == monitor.Unknown && !p.HasEnded
-	if p.Text == "" || isExplained {
+	if isExplained {
 		return
 	}
+
 	f := monitor.Finding{Level: monitor.Critical, Text: "the service has a problem: " + p.Text,
 		Next: cmp.Or(p.Next, "check its log messages")}
 	if p.IsBusy {

@@ -34,9 +34,12 @@ func (o *rejoinOptions) keepKey(ctx context.Context, log *slog.Logger) error {
 	}
 
 	path, err := o.configureKey(ctx)
+	const kept = "the configuration now uses a copy of the key, with which this standby follows"
 	switch {
+	case err == nil && isNeeded: // it is the purpose of the option, and worth no notification
+		log.Info(kept, "file", path)
 	case err == nil:
-		log.Warn("the configuration now uses a copy of the key, with which this standby follows", "file", path)
+		log.Warn(kept, "file", path)
 	case isNeeded:
 		return fault.New(nil, "%s is a standby now, but the key was not kept for the service", o.Data).Because(err).
 			Remedy("correct that, and run the same command again as root")

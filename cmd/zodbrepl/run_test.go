@@ -476,3 +476,19 @@ func TestTheServiceTakesUpANewNodeName(t *testing.T) {
 	h.awaitEvent("recovery", "check of main on second ")
 	h.end()
 }
+
+func TestCheckShowsWhyAFormerMasterCannotFollow(t *testing.T) {
+	t.Parallel()
+	target, keys := t.TempDir(), t.TempDir()
+	zodbrepl(t, "keygen", "-o", keys)
+	one := newServedMaster(t, target, "key: "+filepath.Join(keys, "writer.key")).serve()
+	two := newServedStandby(t, target, "key: "+filepath.Join(keys, "recovery.key")).serve()
+	one.awaitCheck("standbys 1")
+	two.awaitSameAs(one)
+
+	one.must("handover")
+	output := one.awaitCheck("rejoin --key RECOVERY.KEY")
+	require.NotContains(t, output, "next: start zodbrepl watch")
+	one.end()
+	two.end()
+}

@@ -45,7 +45,8 @@ func (h *handover) demote(ctx context.Context) error {
 	}
 	st.Applied.Entry, st.Applied.Time = h.offer.Ref(), h.Now().UTC()
 	st.Condition = node.Condition{Name: node.ConditionHanded, Message: "handed over to " + successor,
-		Next: "start watch here: it follows the new master", Since: h.Now().UTC()}
+		Next:  "start watch here, unless the service runs: it follows the new master",
+		Since: h.Now().UTC()}
 	if err := st.Write(h.Data); err != nil {
 		return fault.New(nil, "%s has taken over, but this could not be recorded here", successor).Because(err).
 			Keeping("nothing is backed up here any more").

@@ -46,7 +46,8 @@ func (h *handover) choose(ctx context.Context) (repository.StandbyStatus, error)
 			why = "cannot take over: " + a.Message
 		case a.Acceptance == "":
 			why = "does not accept a handover (its watch was not started with --accept-handover)"
-			next = "on that standby, set accept-handover: true (or --accept-handover), and start watch anew"
+			next = "on that standby, set accept-handover: true (or --accept-handover); without the service, " +
+				"also restart watch"
 		case h.Standby != "" && a.Host != h.Standby && a.Host+":"+a.Data != h.Standby:
 			why = "is not the host given with --standby"
 			next = "to hand over to the ready standby, give --standby " + fault.Quote(history.Printable(a.Host))

@@ -187,7 +187,8 @@ func readStatus(ctx context.Context, o StatusOptions) (s Status, _ error) {
 		return s, cmp.Or(unmounted, error(fault.New(nil, "Data.fs cannot be read").
 			Because(err).
 			Remedy("check the path of Data.fs (--data, or data in the configuration), and that its disk is mounted\n"+
-				"%s%sonly on a new standby, start %s", ifDamaged(err), ifLost(o, err), fault.Run("watch"))))
+				"%s%sonly on a new standby, start %s, or let init --standby set up the service", ifDamaged(err),
+				ifLost(o, err), fault.Run("watch"))))
 	} else if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, filestorage.ErrNotFileStorage) {
 		return s, err
 	}

@@ -37,13 +37,13 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 		return s.warnOfLoss(ctx, seg, index)
 	}
 	return unusable(fault.New(fault.Diverged, "the full backup %s does not have transaction %s (%s), which this "+
-		"standby has, and no pack explains that: the master has lost the transaction, or has another Data.fs",
+		"standby has, and no pack explains that: the master was rolled back, or has another Data.fs",
 		seg.inc.File, v.Lost, node.TimeText(v.Lost)).
-		Remedy("if you can put the master's correct Data.fs back, do so and back it up\n"+
-			"if the master's Data.fs is lost, make this host the master: %s\n"+
-			"if the master was backed up with --replaced or reset to an older state on purpose, rejoin, which moves "+
-			"the transactions that only this standby has to a separate file and lists them: %s",
-			fault.Run("promote", "--data", s.data), s.local.rejoin(s.src)))
+		Remedy("if that was on purpose, as with recover --in-place or backup --replaced, rejoin, which moves the "+
+			"transactions that only this standby has to a separate file and lists them: %s\n"+
+			"if it was a mistake, and you can put the master's correct Data.fs back, do so and back it up\n"+
+			"if it was a mistake, and the master's Data.fs is lost, make this host the master: %s",
+			s.local.rejoin(s.src), fault.Run("promote", "--data", s.data)))
 }
 
 // warnOfLoss warns of a pack that has removed more than half of the objects. That may be right. A mistake can still be

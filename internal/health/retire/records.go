@@ -56,7 +56,8 @@ func (s Site) forgetTarget(ctx context.Context, c *Copy) error {
 		lock, err := backend.LockFile(s.home().Path(hintfacts.ShipLock(of.Copy)), "target "+c.Name())
 		if errors.Is(err, fault.Busy) {
 			return fault.New(nil, "a shipment to %s is running", c.Name()).Because(err).
-				Remedy("remove the target from the configuration, restart a live backup, and repeat this command")
+				Remedy("remove the target from the configuration, restart a live backup that is not the service's, " +
+					"and repeat this command")
 		} else if err != nil {
 			return err
 		}

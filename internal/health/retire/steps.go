@@ -123,8 +123,8 @@ func (s Survey) afterTarget(c *Copy) fault.Step {
 	step := fault.Stepf("if a cron line, a unit or another host still ships to %s, remove it there"+otherwise,
 		c.Name())
 	if c.ConfiguredIn != "" {
-		step = fault.Stepf("remove the entry for %s from %s, also on the other hosts, and restart a live backup"+
-			otherwise, c.Name(), c.ConfiguredIn)
+		step = fault.Stepf("remove the entry for %s from %s, also on the other hosts, and restart a live backup "+
+			"that is not the service's"+otherwise, c.Name(), c.ConfiguredIn)
 	}
 
 	const follow = " gets no further backups: set its from to another copy, or stop its watch"

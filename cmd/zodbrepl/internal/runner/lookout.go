@@ -29,7 +29,8 @@ type situation struct {
 // isNewsAfter reports whether a check should not wait for its time.
 func (s situation) isNewsAfter(checked situation) bool {
 	hasProblem, hadProblem := s.record.Problem.Text != "", checked.record.Problem.Text != ""
-	return checked.plan != nil && (hasProblem != hadProblem || s.plan != checked.plan)
+	hasChanged := s.plan != checked.plan || s.job != checked.job || s.pausedSince != checked.pausedSince
+	return checked.plan != nil && (hasChanged || hasProblem != hadProblem)
 }
 
 // lookout checks the database, and speaks to people for the service and its job. It has a goroutine of its own, as a
