@@ -10,7 +10,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 # The large packages, each with its tests or test files in which goroutines share data. A missing one is an error.
 # A line that begins with a tab continues the one before.
 large='cmd/zodbrepl backup_live_notify bars notifications serve signal status watch_http zeo
-	TestSeveralDatabasesAtTheSameTime
+	TestSeveralDatabasesAtTheSameTime TestTheServiceTakesUpAChanged
 transport/live ahead_internal blobs live many segments sender_internal sweeper_internal trouble TestCommitsArriveWhile
 	share
 restore/standby exec_internal observer readers TestARunningWatch TestAStandbyHasTheBlobs TestAnIdleWatch TestCatchingUp
