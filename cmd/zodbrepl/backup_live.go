@@ -76,13 +76,14 @@ func (b *backup) runLive(ctx context.Context) error {
 	o := live.Options{Data: b.Data, Repository: repo, Every: b.incrementEvery, Size: size,
 		DurableEvery: b.durableEvery, Blobs: b.base.Blobs, Replaced: b.replaced, Log: log, Observer: observer,
 		Backup: b.liveIncrements(ctx, hooks)}
+	records := b.recorder()
 	for _, where := range b.targets {
 		place, err := transport.OpenWith(where, b.to)
 		if err != nil {
 			return err
 		}
 		defer place.Close()
-		ship, stop := b.recorder().keepLive(ctx, site.Parse(where), place, b.liveShipments(where), log)
+		ship, stop := records.keepLive(ctx, site.Parse(where), place, b.liveShipments(where), log)
 		defer stop()
 		o.Targets = append(o.Targets, live.Target{Place: place, Ship: ship})
 	}

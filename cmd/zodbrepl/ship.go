@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -158,7 +159,7 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 		}
 		a.Shipped(results, err)
 	}
-	recorder{&o.Common, repo, o.pruneTargets, to}.afterShipment(ctx, results)
+	recorder{&o.Common, repo, o.pruneTargets, to, new(sync.Mutex)}.afterShipment(ctx, results)
 	if o.all {
 		err = errors.Join(err, older.send(ctx, results))
 	}

@@ -19,10 +19,11 @@ type recorder struct {
 	repo   backend.Dir
 	prunes bool // see pruneTargetsFlag
 	to     transport.Options
+	hint   *sync.Mutex
 }
 
 func (b *backup) recorder() recorder {
-	return recorder{&b.Common, b.base.Repository, b.pruneTargets, b.to}
+	return recorder{&b.Common, b.base.Repository, b.pruneTargets, b.to, new(sync.Mutex)}
 }
 
 func (r recorder) isFor(target site.Address) bool {
@@ -40,7 +41,8 @@ func (r recorder) keeper(target site.Address, place backend.Place, log *slog.Log
 		return siterecord.Policy{Keep: keep, Prunes: r.prunes || configured.pruneTargets,
 			TimeZone: configured.TimeZone}, err
 	}
-	return siterecord.Keeper{Repository: r.repo, Name: target.Name, Target: place, Policy: policy, Log: log}
+	return siterecord.Keeper{Repository: r.repo, Name: target.Name, Target: place, Policy: policy, Log: log,
+		HintLock: r.hint}
 }
 
 // afterShipment renews the record in each target that has everything.

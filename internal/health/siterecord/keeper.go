@@ -28,6 +28,7 @@ type Keeper struct {
 	Target     backend.Place // it is not used unless the record is due
 	Policy     func() (Policy, error)
 	Log        *slog.Logger
+	HintLock   *sync.Mutex // the same for all targets of a command, because their keepers share a hint
 }
 
 // AfterShipment renews the record if it is due. The target must have everything.
@@ -142,12 +143,9 @@ func masterIn(s history.Sight) master {
 	return master{Lineage: s.Lineage, Epoch: newest.Head.Epoch, Host: newest.Host}
 }
 
-// hintMu serialises the keepers of all targets, which share a hint.
-var hintMu sync.Mutex
-
 func (k Keeper) remember(ctx context.Context, change func(*hints.Hint)) {
-	hintMu.Lock()
-	defer hintMu.Unlock()
+	k.HintLock.Lock()
+	defer k.HintLock.Unlock()
 	h := hints.Read(ctx, k.Repository, hintfacts.PruneHint)
 	change(&h)
 	_ = hints.Write(ctx, k.Repository, hintfacts.PruneHint, h) // without it, the next run writes the record again

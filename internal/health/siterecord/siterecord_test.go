@@ -96,7 +96,8 @@ func inSite(t *testing.T, test func(*testing.T, *testSite)) {
 		s := &testSite{t: t, dir: backend.Dir(t.TempDir()), policy: Policy{Prunes: true, TimeZone: "Europe/Berlin"}}
 		s.policy.Keep.Monthly = 12
 		s.target = &metered{Place: s.dir}
-		s.Keeper = Keeper{Repository: backend.Dir(t.TempDir()), Name: "vault", Target: s.target,
+		s.Keeper = Keeper{HintLock: new(sync.Mutex),
+			Repository: backend.Dir(t.TempDir()), Name: "vault", Target: s.target,
 			Log: slog.New(slog.DiscardHandler), Policy: func() (Policy, error) { return s.policy, nil }}
 		_, err := incremental.Backup(t.Context(), incremental.BackupOptions{Repository: s.Repository,
 			Data: fixturetest.Copy(t, "plain.fs")})
