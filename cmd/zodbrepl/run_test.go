@@ -487,8 +487,8 @@ func TestCheckShowsWhyAFormerMasterCannotFollow(t *testing.T) {
 	two.awaitSameAs(one)
 
 	one.must("handover")
-	output := one.awaitCheck("rejoin --key RECOVERY.KEY")
-	require.NotContains(t, output, "next: start zodbrepl watch")
+	one.awaitCheck("rejoin --key RECOVERY.KEY")
+	one.awaitCheck("the service then starts watch by itself")
 	one.end()
 	two.end()
 }
