@@ -16,7 +16,6 @@ import (
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
 )
 
 func lsCommand() *app.Command {
@@ -53,14 +52,13 @@ func (o *lsOptions) Flags() []cli.Flag {
 }
 
 func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
+	if o.deleted {
+		return listDeleted(ctx, &o.objectOptions, out)
+	}
+
 	var l browse.Listing
 	progress, items := o.NewProgress(out), &itemPrinter{out: out}
-	o.HasOneAttempt = o.deleted // it would go on past a damaged file
-	err := o.look(ctx, progress, o.deleted, func(r browse.Request) (err error) {
-		if o.deleted {
-			l, err = browse.Removed(ctx, r)
-			return err
-		}
+	err := o.look(ctx, progress, false, func(r browse.Request) (err error) {
 		r.HasToolsLast = ui.IsTerminal(out.Stdout) && !out.JSON
 		l, err = browse.List(ctx, r, func(a *browse.Answer, some []browse.Item) error {
 			progress.End()
@@ -68,22 +66,14 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 		})
 		return err
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case !o.deleted:
-		if l.Lost != nil {
-			lostWork{Work: l.Lost, source: o.fileOptions(l.Data)}.addCommands()
-		}
-		return cmp.Or(items.end(l), l.Err())
 	}
-	advisor := o.Advisor()
-	for i, r := range l.Removed {
-		l.Removed[i].Command = o.suggest(advisor, restoring(r), r.Origin)
+
+	if l.Lost != nil {
+		lostWork{Work: l.Lost, source: o.fileOptions(l.Data)}.addCommands()
 	}
-	return render.ReportAnswer(out, l, &l.Answer, func(w io.Writer, t *ui.Table) {
-		printRemovals(w, l.Removed, render.NewUsers(l.Logins, t.IsTerminal))
-	})
+	return cmp.Or(items.end(l), l.Err())
 }
 
 // itemPrinter prints a listing in parts: a BTree may have millions of items.
@@ -145,41 +135,6 @@ func (p *itemPrinter) end(l browse.Listing) error {
 	}
 	_, err := io.WriteString(p.out.Stdout, "\n  "+strings.TrimPrefix(text.String(), itemsBegin))
 	return err
-}
-
-// restoring returns the command that exports a removed item, or finds one that has moved.
-func restoring(r browse.Removal) fault.Command {
-	oid := fmt.Sprintf("%#x", uint64(r.OID))
-	if r.IsMoved {
-		return fault.Run("show", "--oid", oid, "--referrers")
-	}
-	c, at := fault.Run("export", "--oid", oid), r.LastTID.String()
-	if r.HadPath {
-		c = fault.Run("export", "--path", graph.Typable(r.Path))
-	}
-	if r.By.TID != 0 {
-		at = "before:" + r.By.TID.String()
-	}
-	if r.HasParent {
-		c = c.With("--cut-parents")
-	}
-	return c.With("--at", at, "-o", browse.SafeFileName(r.Name, "-"+oid[2:]+".zexp"))
-}
-
-func printRemovals(w io.Writer, all []browse.Removal, users render.Users) {
-	for _, r := range all {
-		plain.Fprintf(w, "%s (%s)\n", graph.Typable(cmp.Or(r.Path, r.Name)), typeAndTitle(r.Item))
-		switch {
-		case r.IsMoved:
-			plain.Fprintf(w, "  left this folder at %s, and still exists; to find it:\n", users.Change(r.By))
-		case r.By.TID == 0:
-			plain.Fprintf(w, "  removed after %s; it is not known when or by whom\n", ui.LocalTIDTime(r.LastTID))
-		default:
-			plain.Fprintf(w, "  removed at %s\n", users.Change(r.By))
-		}
-		plain.Fprintf(w, "  %s\n", r.Command)
-	}
-	plain.Fprintf(w, "%s found\n", fault.Count(len(all), "removal"))
 }
 
 func typeAndTitle(item browse.Item) string {
