@@ -2,6 +2,7 @@ package browse
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -54,8 +55,9 @@ type Answer struct {
 	Warnings  []string `json:"warnings"`
 	Logins    Logins   `json:"logins,omitempty"`
 
-	worst  error
-	logins loginSearch
+	worst        error
+	interruption error // nil: the search has come to its end
+	logins       loginSearch
 }
 
 // Change is a transaction.
@@ -74,6 +76,9 @@ func (a *Answer) problem(where string, err error) {
 	if err == nil {
 		return
 	}
+	if errors.Is(err, context.Canceled) { // each further read fails so, and the place means nothing
+		where, err = "", context.Canceled
+	}
 	err = fault.New(nil, "%s", where).Because(err)
 	if a.IsPartial = true; a.worst == nil || errors.Is(err, fault.Corrupt) && !errors.Is(a.worst, fault.Corrupt) {
 		a.worst = err
@@ -83,14 +88,31 @@ func (a *Answer) problem(where string, err error) {
 	}
 }
 
+// interrupt notes that a signal has ended a search that had read all transactions after reached; 0: not one whole file.
+func (a *Answer) interrupt(reached filestorage.TID) {
+	text := "the search was interrupted, so the result is incomplete"
+	if reached != 0 {
+		text = "the search was interrupted, so the result is incomplete up to " + tidText(reached)
+	}
+
+	a.IsPartial = true
+	a.interruption = fault.New(context.Canceled, "%s", text).Keeping("%s", text)
+	a.Problems = slices.DeleteFunc(a.Problems, func(problem string) bool { return problem == context.Canceled.Error() })
+	a.Problems = append(a.Problems, text)
+}
+
 func (a *Answer) warn(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); len(a.Warnings) < listed && !slices.Contains(a.Warnings, text) {
 		a.Warnings = append(a.Warnings, text)
 	}
 }
 
-// Err returns nil for a whole answer. It is of kind Corrupt if any problem is.
+// Err returns nil for a whole answer. It matches context.Canceled if the search was interrupted. Otherwise it is of
+// kind Corrupt if any problem is.
 func (a *Answer) Err() error {
+	if a.interruption != nil {
+		return a.interruption
+	}
 	if a.worst == nil {
 		return nil
 	}

@@ -28,6 +28,8 @@ type search struct {
 	read          []string     // the files that did not have it
 	isFound       bool
 	doubt         error // of Data.fs
+	// reached is the pack time of the last file that was searched to its end; 0: there is no such file.
+	reached filestorage.TID
 }
 
 func newSearch(r Request, a *Answer) *search {
@@ -50,7 +52,7 @@ func (s *search) origin(f *timeline.File) Origin {
 	return Origin{Repository: f.Repository.String(), Chain: f.Chain}
 }
 
-// once calls use with the object.
+// once calls use with the object. An interruption is an error: there is no answer then.
 func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found) error) error {
 	var failed error
 	err := s.each(ctx, func(f *timeline.File, found *graph.Found) (more bool, _ error) {
@@ -59,11 +61,12 @@ func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found
 		}
 		return false, nil
 	})
-	return cmp.Or(failed, err)
+	return cmp.Or(failed, err, ctx.Err())
 }
 
 // each calls use with each file up to the one that has the object, and then while use returns true. found is nil for
-// all other files. An error after the object was found is a problem of the answer.
+// all other files. An error after the object was found is a problem of the answer, and so is the end of ctx: use must
+// keep what it has gathered when it fails.
 func (s *search) each(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
 	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
 		f.MaxExpanded, s.doubt = maxExpanded, cmp.Or(s.doubt, f.Altered, f.Doubt)
@@ -81,16 +84,22 @@ func (s *search) each(ctx context.Context, use func(f *timeline.File, found *gra
 				Remedy("choose an earlier chain with --at: %s", fault.Run("list", "-r", f.Repository)))
 		}
 		more, err = use(f, found)
+		if more && err == nil && s.isFound {
+			err = s.noteReached(ctx, f)
+		}
 		return more || !s.isFound, err
 	})
 	if errors.Is(err, restore.ErrMomentMissing) && (s.isFound || s.read != nil) { // no backup is older than Data.fs
 		err = nil
 	}
 	switch {
-	case ctx.Err() != nil:
+	case ctx.Err() != nil && !s.isFound:
 		return ctx.Err()
 	case s.isFound:
 		s.answer.problem("", err)
+		if ctx.Err() != nil {
+			s.answer.interrupt(s.reached)
+		}
 		s.answer.problem("", s.doubt)
 		if s.Others != nil {
 			s.answer.Warnings = append(s.answer.Warnings, s.Others.Unsearched()...)
@@ -101,6 +110,15 @@ func (s *search) each(ctx context.Context, use func(f *timeline.File, found *gra
 			s.name.Path.Hint()).Because(err)
 	}
 	return cmp.Or(err, s.notFound())
+}
+
+// noteReached records that a file was searched to its end.
+func (s *search) noteReached(ctx context.Context, f *timeline.File) error {
+	packedTo, err := f.PackedTo(ctx, 0)
+	if packedTo != 0 {
+		s.reached = min(packedTo, cmp.Or(s.reached, packedTo))
+	}
+	return err
 }
 
 func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, error) {
@@ -181,6 +199,9 @@ func (s *search) notFound() error {
 
 // whyNoEarlier returns why a history ends at a pack. A chain that has lost a file is a problem of the answer.
 func (s *search) whyNoEarlier(ctx context.Context) string {
+	if ctx.Err() != nil {
+		return "the search was interrupted"
+	}
 	if s.Repository == nil || timeline.IsSavedEnd(s.Data) {
 		return "a pack has removed them; -r reads the backups"
 	}

@@ -77,6 +77,9 @@ func (o *Others) mended(all []backend.Source) (mended []backend.Source) {
 }
 
 func (o *Others) note(name string, err error) {
+	if errors.Is(err, context.Canceled) { // the search reports its interruption itself
+		return
+	}
 	o.notes = append(o.notes, fmt.Sprintf("%s was not searched (%v)", name, err))
 }
 
