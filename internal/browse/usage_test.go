@@ -47,6 +47,25 @@ func TestSpaceBelongsToItsPathClassAndUser(t *testing.T) {
 	require.ErrorContains(t, u.Err(), "leave out 1 blob")
 }
 
+func TestTheLargestItemsAreTheSameWhenTheyAreSelectedFirst(t *testing.T) {
+	s := newSite(t)
+	s.commit("writer", item(pageText, "value", strings.Repeat("x", 1000)))
+	defer func(was int) { measuredReserve = was }(measuredReserve)
+	measure := func(reserve, top int) Usage {
+		measuredReserve = reserve
+		u, err := Measure(t.Context(), s.ask("/"), ByPath, top)
+		require.NoError(t, cmp.Or(err, u.Err()))
+		return u
+	}
+
+	for top := 1; top <= 5; top++ {
+		all := measure(100, top)
+		require.Equal(t, 4, all.GroupCount)
+		require.Len(t, all.Groups, min(top, 4))
+		require.Equal(t, all, measure(0, top))
+	}
+}
+
 func TestTheTwoRecordsThatZEOWritesForABlobHaveOneFile(t *testing.T) {
 	s := newSite(t)
 	second := blob.ID{OID: pdfBlob, TID: restoretest.CommitBlobs(t, s.G, s.blobs, pdfBlob, pdfBlob)}
