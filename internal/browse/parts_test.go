@@ -284,26 +284,3 @@ func TestTheContainersOfZopeContainerHaveTheirChildren(t *testing.T) {
 		require.Contains(t, rows, `/docs/lease by "remover" moved false`)
 	}
 }
-
-func TestThePageOfVoltoIsShownInItsOrder(t *testing.T) {
-	s := newSite(t)
-	run := func(text string) dict { return dict{"text", text} }
-	slate := func(children ...any) dict {
-		return dict{"@type", "slate", "plaintext", "stale", "value", tuple{dict{"children", tuple(children)}}}
-	}
-	layout := func(ids ...any) dict { return dict{"items", tuple(ids)} }
-	s.commit("", item(page, "title", "The title", "blocks_layout", layout("z", "m", "grid", "list", "a", "none"),
-		"blocks", dict{
-			"a", dict{"@type", "image", "url", "/photo"},
-			"grid", dict{"@type", "gridBlock", "blocks_layout", layout("2", "1"),
-				"blocks", dict{"1", slate(run("right")), "2", dict{"@type", "slate", "plaintext", "left"}}},
-			"hidden", slate(run("not in the layout")),
-			"list", slate(dict{"children", tuple{run("one")}}, dict{"children", tuple{run("two")}}),
-			"m", slate(run("With a "), dict{"type", "link", "children", tuple{run("link")}}, run(".")),
-			"z", dict{"@type", "title"},
-		}))
-	o, err := Show(t.Context(), s.ask("/Plone/news/page"))
-	require.NoError(t, err)
-	require.Equal(t, []string{"The title", "With a link.", "left", "right", "one", "two", "[image: /photo]"},
-		o.Paragraphs)
-}

@@ -60,9 +60,8 @@ func Show(ctx context.Context, r Request) (o Object, err error) {
 		}
 
 		var err error
-		if o.Paragraphs, err = c.PageText(); err != nil {
-			o.warn("the text of the page is left out: %v", err)
-		}
+		o.Paragraphs, err = c.PageText()
+		o.problem(o.Path, err)
 		return nil
 	})
 	return o, err

@@ -110,20 +110,10 @@ func (it *Item) readFiles() {
 			it.addFile(a.Name, a.Value)
 		}
 	}
-	blocks, _ := it.Item("blocks")
-	if layout, ok := it.Item("blocks_layout"); ok && mayBeFilled(blocks) { // a page of Volto
-		both := &pickle.Object{Class: "dict", Items: []any{"blocks", blocks.V, "blocks_layout", layout.V}}
-		it.Files = append(it.Files, File{Field: "blocks", MediaType: "application/json", Size: -1,
-			data: it.Part(both), isJSON: true})
-	}
+	it.addPage()
 	it.addArchetypes()
 	rank := func(f File) uint { return uint(slices.Index(mainFields, f.Field)) } // -1 is the last
 	slices.SortStableFunc(it.Files, func(a, b File) int { return cmp.Compare(rank(a), rank(b)) })
-}
-
-func mayBeFilled(dict graph.Value) bool {
-	_, refers := dict.Strong()
-	return refers || dict.Items() != nil
 }
 
 // archetypesField begins the key of an annotation that is a field.

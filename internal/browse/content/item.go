@@ -139,5 +139,7 @@ func (it *Item) IsCatalog() bool {
 
 // IsContent reports whether the item has a file or a text, or is of one of Plone's content types.
 func (it *Item) IsContent() bool {
-	return it.Files != nil || it.text("portal_type", "_plone.uuid") != ""
+	return it.Files != nil || it.isOfPlone()
 }
+
+func (it *Item) isOfPlone() bool { return it.text("portal_type", "_plone.uuid") != "" }

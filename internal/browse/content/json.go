@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"zodbrepl/filestorage/objects"
@@ -17,78 +16,184 @@ import (
 const (
 	maxJSON      = objects.MaxRecord
 	maxJSONDepth = 200
+	maxJSONGaps  = 1000 // values that cannot be written; the rest is not tried
 )
 
-// writeJSON writes a value of dicts, lists and scalars, also of persistent ones.
+var errTooLarge = fmt.Errorf("the blocks are larger than %d MiB, or nested more than %d times", maxJSON>>20,
+	maxJSONDepth)
+
+// writeJSON writes a value completely, or not at all.
 func writeJSON(w *graph.Walk, to io.Writer, x graph.Value) error {
-	e := &encoder{walk: w}
-	if e.value(x, 0); e.err != nil {
-		return e.err
+	text, err := encodeJSON(w, x)
+	if err != nil {
+		return err
 	}
-	_, err := to.Write(append(e.b, '\n'))
+	_, err = to.Write(append(text, '\n'))
 	return err
+}
+
+// encodeJSON encodes a value of dicts, lists and scalars, also of persistent ones. The result is valid JSON also with
+// an error, which is about the first value that it leaves out.
+func encodeJSON(w *graph.Walk, x graph.Value) ([]byte, error) {
+	e := &encoder{walk: w}
+	e.value(x, 0)
+	return e.b, e.err
 }
 
 type encoder struct {
 	walk *graph.Walk
 	b    []byte
 	err  error
+	gaps int
 }
 
+func (e *encoder) leaveOut(why error) {
+	e.err = cmp.Or(e.err, why)
+	e.gaps++
+}
+
+// hasRoom reports whether a further element or entry is written.
+func (e *encoder) hasRoom() bool {
+	if len(e.b) > maxJSON {
+		e.leaveOut(errTooLarge)
+		return false
+	}
+	return e.gaps < maxJSONGaps
+}
+
+// value writes null for a value that it cannot write.
 func (e *encoder) value(x graph.Value, depth int) {
-	size, isString := x.Size()
-	if int64(len(e.b))+size > maxJSON || depth > maxJSONDepth {
-		e.err = cmp.Or(e.err, fmt.Errorf("the blocks are larger than %d MiB, or nested more than %d times",
-			maxJSON>>20, maxJSONDepth))
+	err := e.encode(x, depth)
+	if err != nil {
+		e.leaveOut(err)
+		e.b = append(e.b, "null"...)
 	}
-	if e.err != nil {
-		return
+}
+
+// encode writes nothing if it fails.
+func (e *encoder) encode(x graph.Value, depth int) error {
+	if depth > maxJSONDepth {
+		return errTooLarge
 	}
-	if isString {
-		var text strings.Builder
-		e.err = e.walk.WriteString(&text, x)
-		x.V = graph.Text(text.String())
-	}
+
 	switch v := x.V.(type) {
-	case nil, bool, int64, float64, string:
-		b, err := json.Marshal(v)
-		e.b, e.err = append(e.b, b...), cmp.Or(e.err, err)
-		return
+	case nil, bool, int64, float64:
+		return e.scalar(v)
+	case string, *pickle.Long:
+		return e.text(x)
 	case pickle.Tuple:
-		e.sequence(x, v, "[,,]", depth)
-		return
+		e.list(x, v, depth)
+		return nil
 	case *pickle.Object:
-		hasOtherKey := false
-		for pair := range slices.Chunk(v.Items, 2) {
-			_, isString := x.Part(pair[0]).Size()
-			hasOtherKey = hasOtherKey || !isString
+		if v.Class == "list" {
+			e.list(x, v.Elements, depth)
+			if v.Dropped > 0 {
+				e.leaveOut(fmt.Errorf("a list in the blocks has %d more elements than can be read", v.Dropped))
+			}
+			return nil
 		}
-		if v.Class == "list" && v.Dropped == 0 {
-			e.sequence(x, v.Elements, "[,,]", depth)
-			return
-		} else if (v.Class == "dict" || v.Items != nil) && !hasOtherKey {
-			e.sequence(x, v.Items, "{:,}", depth)
-			return
+		if v.Class == "dict" || v.Items != nil {
+			e.dict(x.Part(&pickle.Object{Items: v.Items}), depth)
+			return nil
 		}
 	case pickle.Persistent:
-		var state graph.Value
-		state, e.err = e.walk.Follow(x)
-		if data, ok := state.Item("data"); ok {
-			e.value(data, depth+1)
-			return
-		}
+		return e.persistent(x, depth)
 	}
-	e.err = cmp.Or(e.err, fmt.Errorf("the blocks have a value that JSON does not have: %.100s", Format(x, nil)))
+	return notJSON(x)
 }
 
-// sequence writes values. marks has the first byte, those after an odd and an even number of values, and the last.
-func (e *encoder) sequence(in graph.Value, values []any, marks string, depth int) {
-	e.b = append(e.b, marks[0])
-	for i := 0; i < len(values) && e.err == nil; i++ {
-		if i > 0 {
-			e.b = append(e.b, marks[2-i%2])
-		}
-		e.value(in.Part(values[i]), depth+1)
+func notJSON(x graph.Value) error {
+	return fmt.Errorf("the blocks have a value that JSON does not have: %.100s", Format(x, nil))
+}
+
+func (e *encoder) scalar(v any) error {
+	b, err := json.Marshal(v)
+	e.b = append(e.b, b...)
+	return err
+}
+
+func (e *encoder) text(x graph.Value) error {
+	size, isString := x.Size()
+	if !isString {
+		return notJSON(x)
 	}
-	e.b = append(e.b, marks[3])
+	if int64(len(e.b))+size > maxJSON {
+		return errTooLarge
+	}
+
+	text, err := wholeText(e.walk, x)
+	if err != nil {
+		return err
+	}
+	return e.scalar(text)
+}
+
+// wholeText returns a value that has a Size as UTF-8, however long it is.
+func wholeText(w *graph.Walk, x graph.Value) (string, error) {
+	var text strings.Builder
+	err := w.WriteString(&text, x)
+	return graph.Text(text.String()), err
+}
+
+// persistent writes a persistent mapping, a persistent list or a BTree.
+func (e *encoder) persistent(reference graph.Value, depth int) error {
+	oid, ok := reference.Strong()
+	if !ok {
+		return notJSON(reference)
+	}
+	state, err := e.walk.Object(oid)
+	if err != nil {
+		return err
+	}
+
+	if state.IsBTree() {
+		e.dict(state, depth)
+		return nil
+	}
+	for _, name := range []string{"data", "_container"} {
+		held, ok := state.Item(name)
+		if ok {
+			return e.encode(held, depth+1)
+		}
+	}
+	return notJSON(reference)
+}
+
+func (e *encoder) list(in graph.Value, elements []any, depth int) {
+	e.b = append(e.b, '[')
+	for i := 0; i < len(elements) && e.hasRoom(); i++ {
+		if i > 0 {
+			e.b = append(e.b, ',')
+		}
+		e.value(in.Part(elements[i]), depth+1)
+	}
+	e.b = append(e.b, ']')
+}
+
+func (e *encoder) dict(x graph.Value, depth int) {
+	e.b = append(e.b, '{')
+	begin := len(e.b)
+	err := e.walk.Entries(x, nil, func(key any, v graph.Value) bool {
+		if !e.hasRoom() {
+			return false
+		}
+		end := len(e.b)
+		if end > begin {
+			e.b = append(e.b, ',')
+		}
+
+		err := e.text(v.Part(key))
+		if err != nil {
+			e.leaveOut(err)
+			e.b = e.b[:end]
+			return true
+		}
+		e.b = append(e.b, ':')
+		e.value(v, depth+1)
+		return true
+	})
+	if err != nil {
+		e.leaveOut(err)
+	}
+	e.b = append(e.b, '}')
 }

@@ -1,0 +1,133 @@
+package content
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/zodb/pickle"
+)
+
+// The fields of a page of Volto. The Plate editor has no layout.
+const (
+	blocksField = "blocks"
+	layoutField = "blocks_layout"
+)
+
+const jsonType = "application/json"
+
+// addPage adds the blocks of a page of Volto, as the REST API accepts them. Blocks that are stored as a string of JSON
+// stay that string, and their layout is a second file.
+func (it *Item) addPage() {
+	blocks, _ := it.Item(blocksField)
+	layout, hasLayout := it.Item(layoutField)
+	if !it.hasBlocks(blocks, hasLayout) {
+		return
+	}
+
+	_, isString := blocks.Size()
+	if isString {
+		it.Files = append(it.Files, jsonFile(blocksField, blocks))
+		if hasLayout {
+			it.Files = append(it.Files, jsonFile(layoutField, layout))
+		}
+		return
+	}
+
+	page := &pickle.Object{Class: "dict", Items: []any{blocksField, blocks.V}}
+	if hasLayout {
+		page.Items = append(page.Items, layoutField, layout.V)
+	}
+	it.Files = append(it.Files, jsonFile(blocksField, it.Part(page)))
+}
+
+// hasBlocks reports whether the attribute "blocks" is that of a page. Other applications use the name too.
+func (it *Item) hasBlocks(blocks graph.Value, hasLayout bool) bool {
+	if !hasLayout && !it.isOfPlone() {
+		return false
+	}
+
+	_, refers := blocks.Strong()
+	if refers {
+		_, isMapping := it.follow(blocks).Mapping()
+		return isMapping || hasLayout
+	}
+	size, isString := blocks.Size()
+	if isString {
+		return size > int64(len("{}")) && strings.HasPrefix(strings.TrimSpace(it.Text(blocksField)), "{")
+	}
+	return blocks.Items() != nil
+}
+
+// jsonFile returns a plain value as a file of JSON. A string is JSON already.
+func jsonFile(field string, x graph.Value) File {
+	f := File{Field: field, MediaType: jsonType, Size: -1, data: x, isJSON: true}
+	size, isString := x.Size()
+	if isString {
+		f.Size = size
+		f.isJSON = false
+	}
+	return f
+}
+
+// IsPage reports whether the item is a page of Volto.
+func (it *Item) IsPage() bool {
+	return slices.ContainsFunc(it.Files, func(f File) bool { return f.Field == blocksField && f.MediaType == jsonType })
+}
+
+// PageText returns the paragraphs of a page of Volto in the order of the page, nil for any other item. A block without
+// running text begins with its type in brackets. With an error, it returns the paragraphs that it could read.
+func (it *Item) PageText() ([]string, error) {
+	if !it.IsPage() {
+		return nil, nil
+	}
+
+	blocks, errOfBlocks := it.decode(blocksField)
+	layout, errOfLayout := it.decode(layoutField)
+	var errOfField error
+	p := pageText{fields: map[string]string{}, field: func(name string) string {
+		text, err := it.wholeField(name)
+		errOfField = cmp.Or(errOfField, err)
+		return text
+	}}
+	p.blocks(blocks, layout)
+
+	err := cmp.Or(errOfBlocks, errOfLayout, errOfField)
+	if err != nil {
+		return p.paragraphs, fmt.Errorf("some text of the page is left out: %w", err)
+	}
+	return p.paragraphs, nil
+}
+
+// decode returns as much as possible of an attribute that is a dict, or a string of JSON.
+func (it *Item) decode(name string) (map[string]any, error) {
+	x, _ := it.Item(name)
+	text, leftOut := encodeJSON(it.walk.Aside(), x)
+
+	var inner string
+	if json.Unmarshal(text, &inner) == nil && inner != "" {
+		text = []byte(inner)
+	}
+	var value map[string]any
+	err := json.Unmarshal(text, &value)
+	if err != nil && name == blocksField { // without a layout, all blocks are shown
+		return nil, cmp.Or(leftOut, fmt.Errorf("the blocks are no dict of JSON: %w", err))
+	}
+	return value, leftOut
+}
+
+// wholeField returns an attribute that is a string, and "" for any other.
+func (it *Item) wholeField(name string) (string, error) {
+	x, _ := it.Item(name)
+	size, isString := x.Size()
+	if !isString {
+		return "", nil
+	}
+	if size > maxJSON {
+		return "", fmt.Errorf("the %s is larger than %d MiB", name, maxJSON>>20)
+	}
+	return wholeText(it.walk.Aside(), x)
+}
