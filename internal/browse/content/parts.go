@@ -180,7 +180,7 @@ func (it *Item) DigestsWithoutVisits() map[string]uint64 {
 }
 
 // bookkeeping are the attributes that change when a folder gains a member.
-var bookkeeping = []string{"_objects", "_tree", "_count", "_mt_index", "modification_date"}
+var bookkeeping = []string{"_objects", "_tree", "_htree", "_tree_list", "_count", "_mt_index", "modification_date"}
 
 // EditedDigests is DigestsWithoutVisits without the members of a container, and without bookkeeping.
 func (it *Item) EditedDigests() map[string]uint64 {

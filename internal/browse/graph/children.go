@@ -77,6 +77,10 @@ func (w *Walk) child(container Value, spellings []any) (child Value, key any, er
 	if err != nil {
 		return child, nil, err
 	}
+	child, key, err = w.hashedMember(collections[len(collections)-1], spellings)
+	if child.in != nil || err != nil {
+		return child, key, err
+	}
 	for _, key := range spellings {
 		for i, c := range collections {
 			if i > 0 && i == len(collections)-1 && key == "data" {
@@ -141,6 +145,9 @@ func (w *Walk) children(container Value, each func(name string, child Value)) er
 		return err
 	}
 	held, attributes := collections[:len(collections)-1], collections[len(collections)-1]
+	if attributes.isHashed() {
+		return w.hashedMembers(attributes, each)
+	}
 	for _, c := range held {
 		if err := w.named(c, each); err != nil {
 			return err

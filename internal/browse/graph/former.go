@@ -29,16 +29,23 @@ func (v View) FormerMembers(ctx context.Context, container filestorage.OID, isZo
 			}
 			stays.Set(m.OID, 1)
 		}
+		isHashed := false // in any revision
 		// Each is known with the end of the last view in which the container may lead to it.
 		lost, ends := map[filestorage.OID]Former{}, map[filestorage.OID]int64{container: v.end}
 		for todo := []filestorage.OID{container}; len(todo) > 0 && ctx.Err() == nil; todo = todo[1:] {
 			for at, pos := (View{v.store, ends[todo[0]]}), current; ctx.Err() == nil; {
-				r, members, more, err := at.membersAt(todo[0], pos, !isZope && todo[0] == container)
+				r, x, err := at.listingAt(todo[0], pos)
 				if err != nil {
 					if !yield(Former{}, err) {
 						return
 					}
 					break
+				}
+				members, more := x.members(!isZope && todo[0] == container)
+				if todo[0] == container {
+					isHashed = isHashed || x.isHashed()
+				} else if isHashed {
+					members, more = at.separateLevels(members, more)
 				}
 				for _, m := range members {
 					if _, is := stays.Get(m.OID); !is && m.IsStrong() && lost[m.OID].View.end < at.end {
@@ -96,10 +103,11 @@ func (v View) WrittenMembers(t filestorage.Transaction, each func(Member)) error
 		if err != nil {
 			return err
 		}
-		_, members, _, err := v.membersAt(r.OID, r.Pos, false)
+		_, x, err := v.listingAt(r.OID, r.Pos)
 		if err != nil {
 			return err
 		}
+		members, _ := x.members(false)
 		for _, m := range members {
 			each(m)
 		}

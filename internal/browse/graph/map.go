@@ -22,11 +22,12 @@ type Map struct {
 	HasUnread bool
 
 	MapOptions
-	isZope bool
-	paths  map[Slot]string // of Within and its containers
-	isSite map[Slot]bool
-	links  *links // while it is made, unless NoParts is set
-	read   int64
+	isZope   bool
+	paths    map[Slot]string // of Within and its containers
+	isSite   map[Slot]bool
+	isHashed map[Slot]bool
+	links    *links // while it is made, unless NoParts is set
+	read     int64
 	// hasOneRevision is true for an object that is known to have no earlier record.
 	hasOneRevision []bool
 }
@@ -72,7 +73,8 @@ func (v View) Slots() int { return v.index.Len() + 1 }
 func (v View) Map(ctx context.Context, o MapOptions) (*Map, error) {
 	n := v.Slots()
 	m := &Map{View: v, slots: newSlots(v.index), Order: make([]Slot, 0, n), From: make([]Slot, n),
-		Roles: make([]Role, n), MapOptions: o, paths: map[Slot]string{}, isSite: map[Slot]bool{}}
+		Roles: make([]Role, n), MapOptions: o, paths: map[Slot]string{}, isSite: map[Slot]bool{},
+		isHashed: map[Slot]bool{}}
 	m.Unread = func(oid filestorage.OID, err error) {
 		if m.HasUnread = true; o.Unread != nil {
 			o.Unread(oid, err)

@@ -20,6 +20,7 @@ type listing struct {
 	isRead           bool
 	members, holders []Slot
 	isSite           bool
+	isHashed         bool
 	hasUnnamed       bool // it lists a member without a name, which is not among members
 }
 
@@ -70,6 +71,9 @@ func (m *Map) claimMembers(ctx context.Context, batch []Slot) {
 		}
 		if l.isSite {
 			m.isSite[s] = true
+		}
+		if l.isHashed {
+			m.isHashed[s] = true
 		}
 		if !l.isRead || l.hasUnnamed {
 			m.Shared(s, 0)
@@ -141,7 +145,13 @@ func (m *Map) readListing(ctx context.Context, v View, s Slot, r Record) (l list
 	}
 
 	members, holders := x.members(!m.isZope && m.Roles[s] == Item)
-	container := m.OID(m.ItemOf(s))
+	item := m.ItemOf(s)
+	if item == s {
+		l.isHashed = x.isHashed()
+	} else if m.isHashed[item] {
+		members, holders = v.separateLevels(members, holders)
+	}
+	container := m.OID(item)
 	for _, member := range members {
 		slot := m.Slot(member.OID)
 		if member.Name == "" {

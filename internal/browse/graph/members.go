@@ -46,7 +46,8 @@ func (x Value) IsBTree() bool {
 func (x Value) IsFolder() bool {
 	_, lists := x.Item("_objects")
 	_, hasTree := x.Item("_tree")
-	return lists || hasTree || strings.HasPrefix(x.in.class, "OFS.") && strings.HasSuffix(x.in.class, "Folder")
+	isOfZope := strings.HasPrefix(x.in.class, "OFS.") && strings.HasSuffix(x.in.class, "Folder")
+	return lists || hasTree || x.isHashed() || isOfZope
 }
 
 // Utilities is the attribute in which a site has the registries of all its items, such as their relations.
@@ -137,7 +138,7 @@ func (x Value) members(withAttributes bool) (members []Member, more []filestorag
 	if _, isFile := x.Item("content_type"); x.IsFolder() {
 		listed := x.Listed()
 		add(x.Items(), func(name string) bool { return listed[name] })
-		names = folderHolders
+		names = []string{"_tree", hashedHolder}
 	} else if _, hasSize := x.Item("size"); isFile && hasSize { // its attribute "data" is its content
 		return nil, nil
 	} else if withAttributes {
@@ -173,24 +174,25 @@ func (x Value) values() (members []Member) {
 	return members
 }
 
-// membersAt is members for the record at a position, or an earlier one. Most records have no reference, and need no
-// outline.
-func (v View) membersAt(oid filestorage.OID, pos int64, withAttributes bool) (r Record, members []Member,
-	more []filestorage.OID, err error) {
-	if r, err = v.load(oid, pos); err != nil || r.References == nil {
-		return r, nil, nil, err
+// listingAt returns the record at a position, or an earlier one, with the state that members needs. Most records have
+// no reference, and need no outline.
+func (v View) listingAt(oid filestorage.OID, pos int64) (Record, Value, error) {
+	r, err := v.load(oid, pos)
+	if err != nil || r.References == nil {
+		return r, (&node{}).whole(), err
 	}
 	n, err := v.outline(r)
-	if err == nil {
-		members, more = n.whole().members(withAttributes)
+	if err != nil {
+		return r, Value{}, err
 	}
-	return r, members, more, err
+	return r, n.whole(), nil
 }
 
 // Members iterates over the members of an object. It continues after the error of a record that cannot be read.
 func (v View) Members(ctx context.Context, container filestorage.OID, isZope bool) iter.Seq2[Member, error] {
 	return func(yield func(Member, error) bool) {
 		var seen filestorage.Index
+		isHashed := false
 		for todo := []filestorage.OID{container}; len(todo) > 0; {
 			oid := todo[len(todo)-1]
 			todo = todo[:len(todo)-1]
@@ -208,6 +210,11 @@ func (v View) Members(ctx context.Context, container filestorage.OID, isZope boo
 				continue
 			}
 			members, more := x.members(!isZope && oid == container)
+			if oid == container {
+				isHashed = x.isHashed()
+			} else if isHashed {
+				members, more = v.separateLevels(members, more)
+			}
 			for _, m := range append(members, x.values()...) {
 				if !yield(m, nil) {
 					return

@@ -22,12 +22,13 @@ import (
 
 // Parts finds the parts of one item. Their records count for the last record of its walk.
 type Parts struct {
-	walk   *Walk
-	isZope bool
-	limit  int
-	left   int                      // how many more records may be read
-	isOwn  map[filestorage.OID]bool // false: it is another's, or is yet to be read
-	shares map[filestorage.OID]*Share
+	walk     *Walk
+	isZope   bool
+	isHashed bool
+	limit    int
+	left     int                      // how many more records may be read
+	isOwn    map[filestorage.OID]bool // false: it is another's, or is yet to be read
+	shares   map[filestorage.OID]*Share
 }
 
 // Share is the parts to which one reference of an item leads.
@@ -50,6 +51,7 @@ func (w *Walk) Parts(item Value, isZope bool, limit int) *Parts {
 	p := &Parts{walk: w, isZope: isZope, limit: limit, left: maxDirect + 4*limit,
 		isOwn: map[filestorage.OID]bool{0: false}, shares: map[filestorage.OID]*Share{}}
 	p.isOwn[item.in.OID] = true
+	p.isHashed = item.isHashed()
 
 	members, holders := item.members(!isZope)
 	for _, m := range members {
@@ -172,7 +174,7 @@ func (p *Parts) follow(s *Share, first []filestorage.OID, limit int) {
 // read returns nil for a record that cannot be read.
 func (p *Parts) read(s *Share, oid filestorage.OID, isHolder bool) *leads {
 	p.left--
-	l, err := p.walk.leadsOf(leadsKey{oid, isHolder})
+	l, err := p.walk.leadsOf(leadsKey{oid, isHolder, isHolder && p.isHashed})
 	if err != nil && s.Unread == nil {
 		s.Unread, s.IsFirstUnread = err, s.Newest.Pos == 0
 	}
@@ -203,6 +205,7 @@ type leads struct {
 type leadsKey struct {
 	oid      filestorage.OID
 	isHolder bool
+	isHashed bool // it is a holder of a hashed folder
 }
 
 // cachedLeads bounds the memory of the leads that a store keeps, in bytes.
@@ -228,7 +231,7 @@ func (w *Walk) leadsOf(key leadsKey) (*leads, error) {
 	if err != nil {
 		return nil, err
 	}
-	l, err := w.parseLeads(r, key.isHolder)
+	l, err := w.parseLeads(r, key)
 	if err != nil {
 		return nil, err
 	}
@@ -247,7 +250,7 @@ var (
 	chunkClasses = []string{"OFS.Image.Pdata", "plone.namedfile.file.FileChunk"}
 )
 
-func (v View) parseLeads(r Record, isHolder bool) (*leads, error) {
+func (v View) parseLeads(r Record, key leadsKey) (*leads, error) {
 	class := r.Class.String()
 	l := &leads{Record: r.Record, isBlob: r.Class.IsBlob(), end: v.end}
 	l.isGeneric = slices.ContainsFunc(genericModules, func(m string) bool { return strings.HasPrefix(class, m) })
@@ -257,7 +260,7 @@ func (v View) parseLeads(r Record, isHolder bool) (*leads, error) {
 
 	var x Value
 	mayBeAnothers := bytes.Contains(r.pickles, []byte("__parent__")) || mayHaveUID(r.pickles)
-	if mayBeAnothers || isHolder && len(r.References) > 0 {
+	if mayBeAnothers || key.isHolder && len(r.References) > 0 {
 		n, err := v.outline(r)
 		if err != nil {
 			return nil, err
@@ -269,9 +272,12 @@ func (v View) parseLeads(r Record, isHolder bool) (*leads, error) {
 	l.hasUID = x.Text(uidAttributes...) != ""
 
 	isListed := map[filestorage.OID]bool{}
-	if isHolder && x.in != nil {
+	if key.isHolder && x.in != nil {
 		var members []Member
 		members, l.holders = x.members(false)
+		if key.isHashed {
+			members, l.holders = v.separateLevels(members, l.holders)
+		}
 		for _, m := range members {
 			l.members, isListed[m.OID] = append(l.members, m.OID), true
 		}
