@@ -157,20 +157,24 @@ func (m *Map) claimParts(ctx context.Context) {
 		}
 	}
 
-	var sites []Slot
+	waiting := [][]Slot{nil} // for each turn
 	next := 0
-	for ; next < len(m.Order); next++ {
-		if s := m.Order[next]; m.Roles[s] == Item && m.isSite[s] {
-			sites = append(sites, s)
-		} else {
+	for turn := 0; turn < len(waiting); turn++ {
+		for _, s := range waiting[turn] {
 			follow(s)
 		}
-	}
-	for _, s := range sites {
-		follow(s)
-	}
-	for ; next < len(m.Order); next++ {
-		follow(m.Order[next])
+		for ; next < len(m.Order); next++ {
+			s := m.Order[next]
+			own := m.turnOf(s)
+			if own <= turn {
+				follow(s)
+				continue
+			}
+			for len(waiting) <= own {
+				waiting = append(waiting, nil)
+			}
+			waiting[own] = append(waiting[own], s)
+		}
 	}
 
 	for s := Slot(1); int(s) < len(m.Roles) && m.Skipped != nil; s++ {
@@ -178,6 +182,17 @@ func (m *Map) claimParts(ctx context.Context) {
 			m.Skipped(m, s)
 		}
 	}
+}
+
+// turnOf returns the first turn in which claimParts may follow the references of an object.
+func (m *Map) turnOf(s Slot) (turn int) {
+	if m.Roles[s] == Item && m.isSite[s] {
+		turn = 1
+	}
+	if m.Turn == nil {
+		return turn
+	}
+	return max(turn, m.Turn(m, s))
 }
 
 // loadParts claims the objects to which a record refers that is not linked.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
-	"strings"
 
 	"zodbrepl/filestorage"
 )
@@ -253,7 +252,7 @@ var (
 func (v View) parseLeads(r Record, key leadsKey) (*leads, error) {
 	class := r.Class.String()
 	l := &leads{Record: r.Record, isBlob: r.Class.IsBlob(), end: v.end}
-	l.isGeneric = slices.ContainsFunc(genericModules, func(m string) bool { return strings.HasPrefix(class, m) })
+	l.isGeneric = IsGeneric(class)
 	if slices.Contains(chunkClasses, class) {
 		return l, nil
 	}

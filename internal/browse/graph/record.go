@@ -54,6 +54,11 @@ func (v View) LastState(oid filestorage.OID) (Record, error) {
 	return r, err
 }
 
+// Earlier reads the revision before a record. Its position is 0 if there is none.
+func (v View) Earlier(r filestorage.Record) (Record, error) {
+	return v.load(r.OID, int64(r.Prev))
+}
+
 func (v View) load(oid filestorage.OID, pos int64) (r Record, err error) {
 	var data []byte
 	if r.Record, data, err = v.header(oid, pos); err != nil || r.Pos == 0 {
@@ -83,7 +88,10 @@ func (s *store) parse(r *Record, data []byte) (err error) {
 	r.Class, err = s.parser.Parse(data, func(to objects.Reference) {
 		r.References = append(r.References, Reference{to.OID, to.Weak, to.Database != nil})
 	})
-	r.pickles = s.parser.Pickles()
+	r.pickles = nil
+	if err == nil { // else the parser may still have those of another record
+		r.pickles = s.parser.Pickles()
+	}
 	r.Size = int64(len(r.pickles))
 	return err
 }
@@ -152,6 +160,10 @@ func unreadable(r Record, err error) error {
 	return e.Remedy("if the record was damaged after its backup, read that with -r, and repair Data.fs\n"+
 		"otherwise choose an earlier recovery point with --at before:%s", r.TID)
 }
+
+// Pickles returns the data as ZODB loads it, but that of a large record without its long strings. It returns nil for
+// a record that cannot be read.
+func (r Record) Pickles() []byte { return r.pickles }
 
 // Open returns the data as ZODB loads it.
 func (r Record) Open() (io.Reader, error) {

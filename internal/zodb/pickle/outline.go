@@ -40,8 +40,18 @@ const maxElements = 1 << 18
 //
 // Outline does not validate: it accepts some pickles that Python refuses.
 func Outline(b []byte, n, limit int, dropped ...Long) (all []any, err error) {
+	o := newOutliner(b)
+	return o.run(n, limit, dropped)
+}
+
+func newOutliner(b []byte) outliner {
 	o := outliner{decoder: decoder{Reader: *NewReader(b), memo: map[uint32]any{}}}
 	o.stack, o.inOrder = make([]any, 0, 64), make([]any, 0, min(len(b)/16, 256))
+	return o
+}
+
+// run returns the outlines of the next n pickles.
+func (o *outliner) run(n, limit int, dropped []Long) (all []any, err error) {
 	for len(all) < n && o.err == nil {
 		switch op, arg := o.Next(); {
 		case op == OpStop:
@@ -65,7 +75,8 @@ type outliner struct {
 	decoder
 	ids      Persistent // so far
 	elements int
-	inOrder  []any // the beginning of the memo, which is all of it if Python 3 has written the pickle
+	inOrder  []any   // the beginning of the memo, which is all of it if Python 3 has written the pickle
+	record   *Record // gets the classes; may be nil
 }
 
 // save puts the top of the stack into the memo.
@@ -103,8 +114,10 @@ func (o *outliner) scalar(op byte, arg []byte) {
 		} else {
 			o.push(string(arg))
 		}
+	case OpString, OpUnicode:
+		o.push(unescape(op, arg))
 	case OpGlobal:
-		o.push(global(arg))
+		o.push(o.record.note(global(arg)))
 	case OpInt, OpLong, OpLong1:
 		o.push(integer(op, arg))
 	case OpBinPut, OpLongBinPut:
@@ -201,7 +214,7 @@ func (o *outliner) compose(op byte, arg []byte) {
 		state := o.pop()
 		o.object().State = state
 	case OpBinPersID:
-		o.pop()
+		o.record.noteID(o.pop())
 		o.push(o.ids)
 		o.ids++
 	case OpEmptyDict, OpEmptyList, OpEmptySet:
@@ -231,9 +244,9 @@ func (o *outliner) call(op byte, arg []byte) any {
 	case OpStackGlobal:
 		name, _ := o.pop().(string)
 		module, _ := o.pop().(string)
-		return Global(module + "." + name)
+		return o.record.note(Global(module + "." + name))
 	case OpInst:
-		v.Class, v.Args = global(arg), o.popMark()
+		v.Class, v.Args = o.record.note(global(arg)), o.popMark()
 	case OpObj:
 		v.Args = o.popMark()
 	case OpNewObjEx:
