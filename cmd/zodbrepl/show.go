@@ -64,7 +64,7 @@ func runShow(ctx context.Context, o *showOptions, out *ui.Console) error {
 	}
 	var res browse.Object
 	o.HasOneAttempt = o.history // it would go on past a damaged file
-	err := o.look(ctx, o.NewProgress(out), o.history, func(r browse.Request) (err error) {
+	err := o.look(ctx, o.NewProgress(out), !o.referrers, func(r browse.Request) (err error) {
 		res, err = ask(ctx, r)
 		return err
 	})

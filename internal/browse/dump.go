@@ -61,6 +61,7 @@ func Dump(ctx context.Context, r Request, o DumpOptions) (Dumped, error) {
 	}
 	s := newSearch(r, &d.Answer)
 	s.goesOn = true
+	s.notesNamesakes = true
 	err := s.once(ctx, func(f *timeline.File, found *graph.Found) error {
 		d.file, d.view, d.isZope, d.downloaded = f, found.View, found.IsZope, s.name.Field
 		d.logins = loginSearch{} // the result has no user of an item

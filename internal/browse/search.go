@@ -22,6 +22,8 @@ type search struct {
 	name   *graph.Name
 	// goesOn: without IsExact, the earlier chains are searched too.
 	goesOn bool
+	// notesNamesakes: the answer says which other objects the name means.
+	notesNamesakes bool
 	// acceptsDamage: the object of an oid need not be readable, or exist.
 	acceptsDamage bool
 	missed        *graph.Found // the object before its removal, if the exact moment does not have it
@@ -122,7 +124,7 @@ func (s *search) noteReached(ctx context.Context, f *timeline.File) error {
 }
 
 func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, error) {
-	found, err := s.name.Newest(ctx, f.View)
+	found, err := s.newest(ctx, f)
 	if oid := s.name.OID; found == nil && s.acceptsDamage && oid != nil {
 		found, err = &graph.Found{Location: graph.Location{Step: graph.Step{OID: *oid}}, View: f.View}, ctx.Err()
 	}
@@ -149,6 +151,9 @@ func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, erro
 	if s.name.Note != "" {
 		a.warn("%s", s.name.Note)
 	}
+	if s.notesNamesakes {
+		s.noteNamesakes(ctx, f, found)
+	}
 	if s.At.Named && last.TID != s.At.TID {
 		a.warn("no transaction has the tid %s: this is the state after the last earlier one", s.At.TID)
 	}
@@ -164,9 +169,12 @@ func (s *search) notFound() error {
 		when = " at that recovery point"
 	}
 	e := fault.New(timeline.ErrNotFound, "%s does not have %s%s%s", where, s.name, when, s.name.Path.Hint())
+	ofName := s.nameNotFound(e)
 	switch {
 	case s.doubt != nil:
 		return e.Because(s.doubt)
+	case ofName != nil:
+		return ofName
 	case s.missed != nil:
 		tid := s.missed.Removal.TID
 		return fault.New(timeline.ErrNotFound, "%s does not have %s%s: %s had removed it", where, s.name, when,

@@ -33,7 +33,10 @@ type Attribute struct {
 // Show returns the attributes of an object.
 func Show(ctx context.Context, r Request) (o Object, err error) {
 	r.UsesIndex = true
-	err = newSearch(r, &o.Answer).once(ctx, func(f *timeline.File, found *graph.Found) error {
+	s := newSearch(r, &o.Answer)
+	s.goesOn = true
+	s.notesNamesakes = true
+	err = s.once(ctx, func(f *timeline.File, found *graph.Found) error {
 		c := o.readItem(ctx, f, found)
 		if c == nil {
 			return o.worst

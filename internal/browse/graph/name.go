@@ -4,30 +4,43 @@ import (
 	"context"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 )
 
-// Name is what somebody has given for an object. That is a path if the database has or had that path. Otherwise it may
-// be what people have at hand: an address from a browser, the file of a blob, an oid from a traceback, or a path that
-// begins at an oid.
+// Name is what somebody has given for an object. In each file of a search, the first of these readings counts:
+//
+//  1. a path that the database has or had;
+//  2. a path with the names that its folders got later, as the lists of deleted items have it;
+//  3. what people have at hand: a UID, the file of a blob, an oid from a traceback, a path that begins at an oid, or
+//     an address from a browser.
 type Name struct {
-	// Path is the reading that is searched for, and OID the object if that is not a path. Both are nil for the file of
-	// a blob whose oid is not known yet.
+	// Path is the reading that is searched for, and OID the object if that is not a path. Both are nil for a UID,
+	// and for the file of a blob, while its object is not known.
 	Path *Path
 	OID  *filestorage.OID
 	// Field is the field that an address downloads; "": none.
 	Field string
 	// Note tells how a name was read that is not the object's path; "": it is.
 	Note string
+	// IsLaterPath reports that the name is a later path than the one at which the object was found.
+	IsLaterPath bool
+	// Elsewhere has the paths of the items with the UID that are outside the site of the address.
+	Elsewhere []string
+	// Progress gets the progress of a reading that needs all items, in objects. May be nil.
+	Progress func(done, total int64)
 
-	text      string
-	blob      *blobFile
-	isURL     bool
-	isSettled bool // no other reading is tried
+	text       string
+	blob       *blobFile
+	link       *link
+	lineage    *lineage // of the path as it was given; nil: the name is no path
+	endings    []ending // all objects of the reading in the file that has it; nil: they are not known
+	unread     error    // of the search for a UID
+	isURL      bool
+	isRelative bool // it has an oid among its names
+	isSettled  bool // no other reading is tried
 }
 
 // NewName returns the name of an oid, or if that is nil, of a text.
@@ -40,6 +53,7 @@ func NewName(text string, oid *filestorage.OID) *Name {
 		n.text, n.isURL = u.EscapedPath(), true
 	}
 	n.Path = NewPath(n.text)
+	n.lineage = newLineage(n.Path)
 	return n
 }
 
@@ -61,6 +75,8 @@ func (n *Name) Target() Target {
 		return n.Path
 	case n.blob != nil:
 		return n.blob
+	case n.OID == nil: // a UID, of which an item may have the path
+		return n.lineage.path
 	}
 	return OID(*n.OID)
 }
@@ -74,24 +90,49 @@ func (n *Name) String() string {
 		return n.Path.String()
 	case n.blob != nil:
 		return "a blob with that file, of transaction " + n.blob.tid.String()
+	case n.OID == nil:
+		return "an item with the UID " + Typable(n.link.uid)
 	}
 	return fmt.Sprintf("an object with oid %#x", uint64(*n.OID))
 }
 
 // Newest is View.Newest for the first reading that a view has or had. Later calls keep to that reading.
 func (n *Name) Newest(ctx context.Context, v View) (*Found, error) {
+	if n.UID() != "" { // in each file, an item with that path comes first
+		n.Path, n.link = n.lineage.path, nil
+	}
 	found, err := v.Newest(ctx, n.Target())
 	if found != nil || err != nil || n.isSettled {
 		n.isSettled = true
 		return found, err
 	}
-	if n.readAsID() {
-		n.isSettled = true
-		return v.Newest(ctx, n.Target())
+
+	endings := n.lineage.search(ctx, v, unlimited)
+	if n.readFromOID(v) {
+		return n.Newest(ctx, v)
+	}
+	if len(endings) > 0 {
+		return n.findByLineage(ctx, v, endings)
+	}
+	if n.isRelative || ctx.Err() != nil {
+		return nil, ctx.Err()
 	}
 
+	if link, ok := parseLink(n.text); ok {
+		n.link = &link
+		return n.findByUID(ctx, v)
+	}
+	if n.readAsID() {
+		n.lineage, n.isSettled = nil, true
+		return v.Newest(ctx, n.Target())
+	}
+	return n.findByAddress(ctx, v)
+}
+
+// findByAddress reads the name as an address from a browser.
+func (n *Name) findByAddress(ctx context.Context, v View) (*Found, error) {
 	a := parseAddress(n.text)
-	found, err = a.find(ctx, v, "")
+	found, err := a.find(ctx, v, "")
 	if found == nil && err == nil {
 		found, err = n.findInSites(ctx, v, a)
 	}
@@ -99,6 +140,7 @@ func (n *Name) Newest(ctx context.Context, v View) (*Found, error) {
 		n.Note = fmt.Sprintf("%s is read as %s", Typable(n.Path.String()), Typable(found.Path))
 		n.SetPath(Typable(found.Path))
 		n.Field = a.field
+		n.lineage = newLineage(n.Path)
 	}
 	return found, err
 }
@@ -112,15 +154,6 @@ func (n *Name) readAsID() bool {
 	if oid, ok := ParseMarkedOID(n.text); ok {
 		n.Path, n.OID = nil, &oid
 		return true
-	}
-
-	names := n.Path.names
-	for i, name := range slices.Backward(names) {
-		if oid, ok := ParseMarkedOID(name); ok && strings.HasPrefix(name, "oid") {
-			n.Path = NewPath(strings.Join(names[i+1:], "/"))
-			n.Path.origin = &oid
-			return true
-		}
 	}
 	return false
 }

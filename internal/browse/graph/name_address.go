@@ -2,7 +2,6 @@ package graph
 
 import (
 	"context"
-	"net/url"
 	"slices"
 	"strings"
 )
@@ -31,15 +30,13 @@ func parseAddress(text string) address {
 	if end := strings.IndexAny(text, "?#"); end >= 0 {
 		path = text[:end]
 	}
-	names := strings.FieldsFunc(path, func(r rune) bool { return r == '/' })
+	names := splitPath(path)
 	all := len(names)
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "++api++" || name == "__call__" })
 
 	var a address
 	for i, name := range names {
-		if unescaped, err := url.PathUnescape(name); err == nil {
-			name = unescaped
-		}
+		name = unescaped(name)
 		isLast := i == len(names)-1 || name == "at_download"
 		if isLast && (slices.Contains(usualViews, name) || slices.Contains(voltoViews, name)) {
 			a.view = name

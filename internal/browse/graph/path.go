@@ -3,6 +3,7 @@ package graph
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"fmt"
 	"net/url"
 	"slices"
@@ -85,11 +86,29 @@ const (
 
 // NewPath returns the target of names between slashes.
 func NewPath(path string) *Path {
-	p := &Path{names: strings.FieldsFunc(path, func(r rune) bool { return r == '/' }), depth: -1}
+	p := &Path{names: splitPath(path), depth: -1}
 	for _, name := range p.names {
-		p.spellings = append(p.spellings, spellings(name))
+		keys := spellings(name)
+		if raw := withoutEscapes(name); raw != name {
+			keys = append(keys, spellings(raw)...)
+		}
+		p.spellings = append(p.spellings, keys)
 	}
 	return p
+}
+
+// printedByte matches the escape with which a message shows a byte that a terminal must not get.
+var printedByte = lazyPattern(`\\x[0-9a-f]{2}`)
+
+// withoutEscapes returns a name that was copied from a message as it is stored.
+func withoutEscapes(name string) string {
+	if !strings.Contains(name, `\x`) {
+		return name
+	}
+	return printedByte().ReplaceAllStringFunc(name, func(escape string) string {
+		b, _ := hex.DecodeString(escape[2:]) // the pattern has checked it
+		return string(b)
+	})
 }
 
 // QuietPath is NewPath for a search whose failure needs no explanation.

@@ -39,8 +39,8 @@ type link struct {
 
 func parseLink(text string) (_ link, ok bool) {
 	text = strings.TrimSpace(text)
-	if bare := strings.Trim(text, "/"); usualUID().MatchString(bare) {
-		return link{uid: normalUID(bare)}, true
+	if usualUID().MatchString(text) {
+		return link{uid: normalUID(text)}, true
 	}
 
 	if u, err := url.Parse(text); err == nil && IsURL(text) {

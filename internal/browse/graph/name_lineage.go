@@ -1,0 +1,136 @@
+package graph
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"zodbrepl/filestorage"
+)
+
+// findByLineage returns the newest object to which the path leads through folders that were renamed or moved.
+func (n *Name) findByLineage(ctx context.Context, v View, endings []ending) (*Found, error) {
+	found, err := v.foundAt(ctx, endings[0], n.Progress)
+	if found == nil || err != nil {
+		return nil, err
+	}
+
+	typed := n.lineage.path
+	n.endings = endings
+	n.Note = fmt.Sprintf("%s is read as %s", Typable(typed.String()), found.name())
+	if found.Path != "" {
+		n.Note += ", the path that the item had then"
+	}
+	n.settleOn(found)
+	n.IsLaterPath = true
+	if n.Path != nil {
+		n.Path.Gone = typed.Gone
+	}
+	return found, nil
+}
+
+// settleOn makes the name the path of an object, or its oid if it has none.
+func (n *Name) settleOn(found *Found) {
+	if found.Path != "" {
+		n.SetPath(Typable(found.Path))
+		return
+	}
+	oid := found.OID
+	n.Path, n.OID, n.isSettled = nil, &oid, true
+}
+
+// name returns the path as it can be typed, or else the oid.
+func (at Location) name() string {
+	return cmp.Or(Typable(at.Path), fmt.Sprintf("oid %#x", uint64(at.OID)))
+}
+
+// IsOpen reports whether the name is a path that has not led to an object yet.
+func (n *Name) IsOpen() bool { return !n.isSettled && n.Path != nil }
+
+// Learn reads an open name in a view that is later than those of the search. Newest then finds the object also
+// where it had another path.
+func (n *Name) Learn(ctx context.Context, later View) {
+	n.lineage.search(ctx, later, unlimited)
+}
+
+// Unread returns an error that may have hidden the object from a search; nil: there was none.
+func (n *Name) Unread() error {
+	if n.lineage == nil {
+		return nil
+	}
+	return cmp.Or(n.lineage.unread, n.unread)
+}
+
+// Namesake is an object that a name means too.
+type Namesake struct {
+	OID filestorage.OID
+	// LastTID is the last recovery point of the file in which the name means it.
+	LastTID filestorage.TID
+}
+
+// namesakeBudget bounds the search for the namesakes of a current object, in bytes. Finding that object takes a few
+// reads, and its folders may have any number of revisions.
+const namesakeBudget = 8 << 20
+
+// Namesakes returns the other objects that the name means in the view in which Newest has found one, or earlier. The
+// newest comes first. Those that cannot be read are left out.
+func (n *Name) Namesakes(ctx context.Context, v View, found *Found) (others []Namesake) {
+	endings := n.endings
+	if endings == nil && n.lineage != nil && n.link == nil {
+		budget := int64(unlimited)
+		if found.Removal == nil {
+			budget = namesakeBudget
+		}
+		endings = n.lineage.search(ctx, v, budget)
+	}
+
+	for _, e := range endings {
+		last, _, err := e.view.Last()
+		if err == nil && (e.oid != found.OID || e.view.end > found.View.end) {
+			others = append(others, Namesake{e.oid, last.TID})
+		}
+	}
+	return others
+}
+
+// parseOIDStep returns the oid of a name such as oid-2a, which stands for a member without a name.
+func parseOIDStep(name string) (_ filestorage.OID, ok bool) {
+	if !strings.HasPrefix(name, "oid") {
+		return 0, false
+	}
+	return ParseMarkedOID(name)
+}
+
+// readFromOID changes to the reading of a path that begins at its last oid, and reports whether it has. It does not if
+// the names before the oid lead to folders that have not had that object since a pack: ZODB may have used the oid
+// again, and an earlier chain has the object that is meant.
+func (n *Name) readFromOID(v View) bool {
+	if n.isRelative {
+		return false
+	}
+	names := n.lineage.path.names
+	for i, name := range slices.Backward(names) {
+		oid, ok := parseOIDStep(name)
+		if !ok {
+			continue
+		}
+		n.isRelative = true
+		if n.lineage.reaches(1) && !n.lineage.reaches(i+1) && v.isPacked() {
+			return false
+		}
+
+		n.Path = NewPath(strings.Join(names[i+1:], "/"))
+		n.Path.origin = &oid
+		n.lineage = newLineage(n.Path)
+		return true
+	}
+	return false
+}
+
+// isPacked reports whether the file is known to begin with a packed transaction.
+func (v View) isPacked() bool {
+	first, err := v.file.TransactionAt(filestorage.MagicSize)
+	return err == nil && first.Status == filestorage.StatusPacked
+}
