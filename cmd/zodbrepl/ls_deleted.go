@@ -16,23 +16,35 @@ import (
 
 // listDeleted is ls --deleted.
 func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
+	addCommands := func(all []browse.Removal) {
+		advisor := o.Advisor()
+		for i, r := range all {
+			all[i].Command = o.suggest(advisor, restoring(r), r.Origin)
+		}
+	}
+
 	var l browse.Listing
+	printed := 0
+	p := newRowPrinter(out, o.NewProgress(out))
 	o.HasOneAttempt = true // it would go on past a damaged file
-	err := o.look(ctx, o.NewProgress(out), true, func(r browse.Request) (err error) {
-		l, err = browse.Removed(ctx, r)
+	err := o.look(ctx, p.progress, true, func(r browse.Request) (err error) {
+		l, err = browse.Removed(ctx, r, func(a *browse.Answer, some []browse.Removal) error {
+			return p.print(a, func(w io.Writer, users render.Users) {
+				addCommands(some)
+				printRemovals(w, some, users)
+				printed += len(some)
+			})
+		})
 		return err
 	})
 	if err != nil {
 		return err
 	}
 
-	advisor := o.Advisor()
-	for i, r := range l.Removed {
-		l.Removed[i].Command = o.suggest(advisor, restoring(r), r.Origin)
+	if out.JSON {
+		addCommands(l.Removed)
 	}
-	return render.ReportAnswer(out, l, &l.Answer, func(w io.Writer, t *ui.Table) {
-		printRemovals(w, l.Removed, render.NewUsers(l.Logins, t.IsTerminal))
-	})
+	return p.end(l, &l.Answer, fault.Count(printed, "removal")+" found")
 }
 
 // restoring returns the command that exports a removed item, or finds one that has moved.
@@ -67,5 +79,4 @@ func printRemovals(w io.Writer, all []browse.Removal, users render.Users) {
 		}
 		plain.Fprintf(w, "  %s\n", r.Command)
 	}
-	plain.Fprintf(w, "%s found\n", fault.Count(len(all), "removal"))
 }

@@ -43,7 +43,7 @@ func History(ctx context.Context, r Request) (o Object, err error) {
 	err = s.each(ctx, func(f *timeline.File, found *graph.Found) (more bool, err error) {
 		if found != nil {
 			if c := o.readItem(ctx, f, found); c != nil {
-				h.identity, h.isZope = c.Identity(), found.IsZope
+				h.identity, h.isZope = found.View.Identity(c.Value), found.IsZope
 			}
 			return h.follow(ctx, f, found.View)
 		} else if o.Revisions == nil {
@@ -75,7 +75,7 @@ func (o *Object) takeLastEditFromRevisions() {
 type history struct {
 	*Object
 	since    filestorage.TID
-	identity int64
+	identity graph.Identity
 	isZope   bool
 	isCut    bool              // not all entries are compared
 	later    map[string]uint64 // the digests of the last revision in the list; nil: it cannot be read
@@ -97,10 +97,27 @@ func (h *history) resume(ctx context.Context, f *timeline.File) (more bool, err 
 			oldest.IsAfterGap, oldest.At = false, oldest.TID
 		}
 	}
-	if x, err := v.Walk(ctx).Object(h.OID); err == nil && oldest.IsAfterGap && x.Identity() != h.identity {
-		return false, nil // another object had the oid
+	isOther, err := h.isOtherObject(ctx, v, oldest.IsAfterGap)
+	if isOther || err != nil {
+		return false, err
 	}
 	return h.follow(ctx, f, v)
+}
+
+// isOtherObject reports whether another object has the oid in an earlier file. That is possible only before a gap.
+func (h *history) isOtherObject(ctx context.Context, v graph.View, isBeforeGap bool) (bool, error) {
+	x, err := v.Walk(ctx).Object(h.OID)
+	if err != nil { // follow reports it
+		return false, nil
+	}
+
+	later := h.identity
+	h.identity = v.Identity(x)
+	if !isBeforeGap || later.First == 0 {
+		return false, nil
+	}
+	isSame, err := v.IsSame(ctx, x, later)
+	return !isSame, err
 }
 
 // follow lists the revisions from a view back to the pack.

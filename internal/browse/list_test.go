@@ -88,7 +88,7 @@ func TestNoIndexFileChangesAnAnswer(t *testing.T) {
 }
 
 func (s *site) removed(path string, change ...func(*Request)) (rows []string, l Listing) {
-	l, err := Removed(s.T.Context(), s.ask(path, change...))
+	l, err := Removed(s.T.Context(), s.ask(path, change...), nil)
 	require.NoError(s.T, err)
 	for _, r := range l.Removed {
 		rows = append(rows, fmt.Sprintf("%s by %q moved %t", r.Path, r.By.User, r.IsMoved))
@@ -103,7 +103,8 @@ func TestRemovalsAreListedAcrossPacks(t *testing.T) {
 	s.commit("mover", smallTree(newsTree),
 		smallTree(ploneTree, "a.pdf", pdf, "gap", free, "new", free+1, "news", news))
 	s.backup()
-	packed := s.commit("unseen", smallTree(ploneTree, "a.pdf", pdf, "new", free+1, "news", news))
+	packed := s.commit("unseen", smallTree(ploneTree, "a.pdf", pdf, "new", free+1, "news", news),
+		fixtures.Record{OID: page})
 	s.pack()
 	s.commit("", smallTree(newsTree, "inner", free+2), item(free+2))
 	// A new object gets the oid of the page.
@@ -214,7 +215,7 @@ func TestLongWalksReportProgress(t *testing.T) {
 	r := s.ask("/", func(r *Request) { r.Count = func(_, _ int64) { calls++ } })
 	for i, ask := range []func(){
 		func() { Measure(t.Context(), r, ByClass, 1) }, func() { Referrers(t.Context(), r) },
-		func() { Removed(t.Context(), r) }, func() { Dump(t.Context(), r, DumpOptions{Output: s.out}) },
+		func() { Removed(t.Context(), r, nil) }, func() { Dump(t.Context(), r, DumpOptions{Output: s.out}) },
 	} {
 		calls = 0
 		ask()

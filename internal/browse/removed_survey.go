@@ -17,74 +17,78 @@ const maxShared = 1 << 20
 
 // survey reads the items at the end of the file on all cores. It notes those of the first file as present, and finds
 // the items below which a visit would find nothing.
-func (s *removals) survey(ctx context.Context) (err error) {
-	s.items, s.isEventful = nil, make([]bool, s.file.Slots())
-	identities := make([]uint32, s.file.Slots())
+func (w *removalWalk) survey(ctx context.Context, found *graph.Found) (err error) {
+	w.items = nil
+	w.isEventful = make([]bool, w.file.Slots())
 	var shared []sharedMember
-	o := graph.MapOptions{NoParts: true}
+	o := graph.MapOptions{NoParts: true, Item: w.surveyItem}
 	o.Shared = func(slot, listed graph.Slot) {
 		if listed == 0 || len(shared) == maxShared {
-			s.isEventful[slot] = true
+			w.isEventful[slot] = true
 		} else {
 			shared = append(shared, sharedMember{slot, listed})
 		}
 	}
 	o.Listing = func(slot graph.Slot, x graph.Value) {
-		identities[slot] = uint32(x.Identity())
-		s.isEventful[slot] = x.Record().Prev != 0 && x.Record().TID > s.Since
+		w.isEventful[slot] = x.Record().Prev != 0 && x.Record().TID > w.Since
 	}
-	if s.round == 1 {
-		s.items, err = s.makeMap(ctx, s.file.View, o)
+
+	if w.round == 1 {
+		w.listener.watch(&o, found)
+		w.items, err = w.makeMap(ctx, w.file.View, o)
 	} else { // a visit reports what matters of an earlier file
-		s.items, _ = s.file.Map(ctx, o)
+		o.Progress = w.Count
+		w.items, _ = w.file.Map(ctx, o)
 	}
-	if s.items == nil || err != nil {
+	if w.items == nil || err != nil {
+		w.items = nil
 		return cmp.Or(err, ctx.Err())
 	}
 
-	for slot, role := range s.items.Roles {
-		if role != graph.Item {
-			continue
-		}
-		oid, sum := s.items.OID(graph.Slot(slot)), int64(identities[slot])
-		if s.round == 1 && sum != 0 { // else it cannot be read, and visit reports that
-			s.known.Set(oid, sum|isPresent)
-		} else if was, _ := s.known.Get(oid); int64(uint32(was)) != sum {
-			s.isEventful[slot] = true
-		}
-	}
-	s.spread(shared)
+	w.spread(shared)
 	return ctx.Err()
 }
 
+// surveyItem runs in several goroutines.
+func (w *removalWalk) surveyItem(v graph.View, slot graph.Slot, _ graph.Record, x graph.Value) {
+	if w.round == 1 {
+		w.remember(itemKey{oid: x.Record().OID}, v, x, true)
+		return
+	}
+	if _, _, isKnown := w.recognize(v, x, false); !isKnown {
+		w.isEventful[slot] = true
+	}
+}
+
 // spread makes each container of an eventful object eventful.
-func (s *removals) spread(shared []sharedMember) {
+func (w *removalWalk) spread(shared []sharedMember) {
 	slices.SortFunc(shared, func(a, b sharedMember) int { return cmp.Compare(a.member, b.member) })
 	byMember := func(m sharedMember, slot graph.Slot) int { return cmp.Compare(m.member, slot) }
-	for _, slot := range s.items.Order {
-		if !s.isEventful[slot] {
+	for _, slot := range w.items.Order {
+		if !w.isEventful[slot] {
 			continue
 		}
 		for todo := []graph.Slot{slot}; len(todo) > 0; todo = todo[1:] {
-			containers := []graph.Slot{s.items.From[todo[0]]}
+			containers := []graph.Slot{w.items.From[todo[0]]}
 			i, _ := slices.BinarySearchFunc(shared, todo[0], byMember)
 			for ; i < len(shared) && shared[i].member == todo[0]; i++ {
 				containers = append(containers, shared[i].container)
 			}
 			for _, c := range containers {
-				if !s.isEventful[c] {
-					s.isEventful[c], todo = true, append(todo, c)
+				if !w.isEventful[c] {
+					w.isEventful[c], todo = true, append(todo, c)
 				}
 			}
 		}
 	}
 }
 
+// isSurveyed reports whether the survey has found an object as an item.
+func (w *removalWalk) isSurveyed(oid filestorage.OID) bool {
+	return w.items != nil && w.items.Roles[w.items.Slot(oid)] == graph.Item
+}
+
 // isQuiet reports whether the survey has shown that a visit to an item of a view would find nothing.
-func (s *removals) isQuiet(v graph.View, oid filestorage.OID) bool {
-	if s.items == nil || v.End() != s.items.End() {
-		return false
-	}
-	slot := s.items.Slot(oid)
-	return s.items.Roles[slot] == graph.Item && !s.isEventful[slot]
+func (w *removalWalk) isQuiet(v graph.View, oid filestorage.OID) bool {
+	return w.isSurveyed(oid) && v.End() == w.items.End() && !w.isEventful[w.items.Slot(oid)]
 }

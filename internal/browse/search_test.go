@@ -44,7 +44,7 @@ func TestAnInterruptedSearchKeepsItsFindingsAndSaysHowFarItCame(t *testing.T) {
 	}
 
 	ctx, interrupted := interruptAt(t, 2)
-	l, err := Removed(ctx, s.ask("/Plone", onlyRepository, interrupted))
+	l, err := Removed(ctx, s.ask("/Plone", onlyRepository, interrupted), nil)
 	require.NoError(t, err)
 	require.Len(t, l.Removed, 1)
 	requireInterrupted(l.Answer)

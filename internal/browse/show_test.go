@@ -151,7 +151,7 @@ func TestNoGraphMakesAQuestionPanicOrLoop(t *testing.T) {
 		for id := range free {
 			r.OID = &id
 			List(ctx, r, func(*Answer, []Item) error { return nil })
-			Removed(ctx, r)
+			Removed(ctx, r, nil)
 			Show(ctx, r)
 			History(ctx, r)
 			Referrers(ctx, r)

@@ -29,7 +29,7 @@ type waypoint struct {
 
 // sighting recognizes the object of a waypoint in another file, where its oid may be that of another object.
 type sighting struct {
-	identity int64
+	identity Identity
 	created  filestorage.TID // no earlier state has it; 0: that is not known
 	last     filestorage.TID // the last state in which the names lead to it
 }
@@ -117,7 +117,14 @@ func (s *lineageSearch) resume(v View, at waypoint) {
 	if s.fails(err) {
 		return
 	}
-	if !n.exists || n.whole().Identity() != seen.identity { // so no earlier file has it either
+	isSame := false
+	if n.exists {
+		isSame, err = v.IsSame(s.ctx, n.whole(), seen.identity)
+	}
+	if s.fails(err) {
+		return
+	}
+	if !isSame { // so no earlier file has it either
 		seen.created = last.TID + 1
 		s.known[at] = seen
 		return
@@ -157,28 +164,13 @@ func (s *lineageSearch) remember(v View, at waypoint) error {
 	if err != nil {
 		return err
 	}
-	created, err := v.creation(s.ctx, x.Record())
-	if err != nil {
-		return err
-	}
 
-	s.known[at] = sighting{identity: x.Identity(), created: created, last: last.TID}
+	seen := sighting{identity: v.Identity(x), last: last.TID}
+	if seen.identity.IsCreation {
+		seen.created = seen.identity.First
+	}
+	s.known[at] = seen
 	return nil
-}
-
-// creation returns the transaction that has created the object of a record, 0 if that was before the pack.
-func (v View) creation(ctx context.Context, r filestorage.Record) (_ filestorage.TID, err error) {
-	for r.Prev != 0 {
-		r, _, err = v.read(int64(r.Prev), 0)
-		if err != nil || ctx.Err() != nil {
-			return 0, cmp.Or(err, ctx.Err())
-		}
-	}
-	t, err := v.file.TransactionAt(int64(r.TxnPos))
-	if err != nil || t.Status == filestorage.StatusPacked {
-		return 0, err
-	}
-	return t.TID, nil
 }
 
 // visitEachUnder visits each object that a waypoint has had under a key, in the last view in which it had.

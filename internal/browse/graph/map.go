@@ -58,6 +58,12 @@ type MapOptions struct {
 	// Listing gets each item and holder that can be read, in the way of Each. Its state may be left out if that has
 	// neither a reference nor a UID. Optional.
 	Listing func(Slot, Value)
+	// Item gets each item after Listing, which must be set, with a view for the goroutine. Optional.
+	Item func(View, Slot, Record, Value)
+	// Attributes makes Listing and Item get the state of each record that has one of these names.
+	Attributes []string
+	// Named gets each member with its name in any container. It runs in several goroutines. Optional.
+	Named func(s Slot, name string)
 	// Shared gets each item and holder with each member or holder of it that hangs on another. That is 0 for one that
 	// has no name or is missing, and if the first cannot be read. Optional.
 	Shared func(s, listed Slot)

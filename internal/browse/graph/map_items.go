@@ -133,7 +133,7 @@ func (m *Map) loadListing(ctx context.Context, s Slot) (l listing) {
 // readListing runs in several goroutines, each with a view of its own. It changes nothing of m.
 func (m *Map) readListing(ctx context.Context, v View, s Slot, r Record) (l listing, _ error) {
 	x := (&node{Record: r.Record, class: r.Class.String()}).whole()
-	if len(r.References) > 0 || m.Listing != nil && mayHaveUID(r.pickles) { // else its state adds nothing
+	if len(r.References) > 0 || m.Listing != nil && m.hasWantedState(r) { // else its state adds nothing
 		n, err := v.outline(r)
 		if err != nil {
 			return l, err
@@ -142,6 +142,9 @@ func (m *Map) readListing(ctx context.Context, v View, s Slot, r Record) (l list
 	}
 	if m.Listing != nil {
 		m.Listing(s, x)
+	}
+	if m.Item != nil && m.Roles[s] == Item {
+		m.Item(v, s, r, x)
 	}
 
 	members, holders := x.members(!m.isZope && m.Roles[s] == Item)
@@ -154,6 +157,9 @@ func (m *Map) readListing(ctx context.Context, v View, s Slot, r Record) (l list
 	container := m.OID(item)
 	for _, member := range members {
 		slot := m.Slot(member.OID)
+		if m.Named != nil {
+			m.Named(slot, member.Name)
+		}
 		if member.Name == "" {
 			l.hasUnnamed = true
 		} else if m.Roles[slot] != Unclaimed || v.Contains(ctx, container, member, m.isZope) {
@@ -165,6 +171,12 @@ func (m *Map) readListing(ctx context.Context, v View, s Slot, r Record) (l list
 	}
 	l.isRead, l.isSite = true, x.IsSite()
 	return l, nil
+}
+
+// hasWantedState reports whether a record may have a UID or one of the Attributes.
+func (m *Map) hasWantedState(r Record) bool {
+	isInRecord := func(name string) bool { return bytes.Contains(r.pickles, []byte(name)) }
+	return mayHaveUID(r.pickles) || slices.ContainsFunc(m.Attributes, isInRecord)
 }
 
 func mayHaveUID(pickles []byte) bool {

@@ -1,10 +1,8 @@
 package graph
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"hash/crc32"
 	"hash/maphash"
 	"io"
 	"math"
@@ -145,11 +143,6 @@ func (w *Walk) WriteString(to io.Writer, x Value) error {
 
 // uidAttributes have the UID of an item of Dexterity, and of Archetypes.
 var uidAttributes = []string{"_plone.uuid", "_at_uid"}
-
-// Identity distinguishes an object from a later one with its oid: ZODB uses an oid again after a pack or a rollback.
-func (x Value) Identity() int64 {
-	return int64(crc32.ChecksumIEEE([]byte(cmp.Or(x.Text(uidAttributes...), x.Class()))))
-}
 
 // maxNesting is the depth to which Digest looks into a value.
 const maxNesting = 200
