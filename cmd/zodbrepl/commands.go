@@ -10,7 +10,7 @@ func init() {
 		backupCommand(), shipCommand(), watchCommand(), promoteCommand(), handoverCommand(), rejoinCommand(),
 		statusCommand(), checkCommand(), serveCommand(), recoverCommand(), exportCommand(), verifyCommand(),
 		drillCommand(), repairCommand(), listCommand(), logCommand(), pruneCommand(), waitCommand(),
-		retireCommand(), lsCommand(), showCommand(), dumpCommand(), duCommand(),
+		retireCommand(), lsCommand(), showCommand(), dumpCommand(), duCommand(), findCommand(),
 		inspectCommand(), diffCommand(), checkFSCommand(), indexCommand(), repozoCommand(),
 		setup.Command(), keygenCommand(), configCommand(), versionCommand(), runCommand(),
 	)

@@ -14,7 +14,7 @@ type group struct{ Title, Names string }
 var commandGroups = []group{
 	{"Back up", "backup run ship prune retire"},
 	{"Recover and verify", "recover export list log verify drill repair"},
-	{"Look inside", "ls show dump du"},
+	{"Look inside", "ls find show dump du"},
 	{"Standby and failover", "watch wait promote handover rejoin"},
 	{"Monitor", "status check serve"},
 	{"Work with a Data.fs", "inspect diff check-fs index"},

@@ -96,7 +96,7 @@ func noCommand(c *cli.Context) error {
 
 // foreignCommands are the names that other backup tools have for our commands.
 const foreignCommands = "restore:recover forget:prune expire:prune snapshots:list failover:promote " +
-	"switchover:handover stats:du analyze:du cat:dump"
+	"switchover:handover stats:du analyze:du cat:dump search:find"
 
 // unknownCommand returns the error about a word that is no command, with the one that may be meant.
 func unknownCommand(word string) error {

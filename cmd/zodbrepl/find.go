@@ -1,0 +1,200 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/plain"
+)
+
+func findCommand() *app.Command {
+	c := lookCommand(&app.Command{
+		Name:  "find",
+		Usage: "find current and deleted items by id, title or file name",
+		Text: `Lists the items at or below PATH whose id, title or file name contains TEXT,
+whatever its case and accents, each with the command that gets it. TEXT has no
+wildcards. It may also be a UID, or an address with resolveuid.
+
+Current content comes first, then Zope's tools, then the deleted items, also
+those that went with a folder. For the time before the last pack, find reads
+the earlier chains of all copies; --since ends that search. It lists at most
+1000 current and 1000 deleted items. Finding nothing is no error.`,
+		Example: "zodbrepl find 'annual report' /Plone -r /var/backups/zodb",
+		Usual:   "repository data at since",
+		Options: func() app.Options { return &findOptions{} },
+		Run:     app.Each(runFind),
+	})
+	c.Arguments = []string{"[TEXT]", "[PATH]"}
+	return c
+}
+
+type findOptions struct {
+	objectOptions
+}
+
+func (o *findOptions) Flags() []cli.Flag {
+	return o.objectFlags(o.sinceFlag("of the deleted items, list only those deleted"))
+}
+
+func runFind(ctx context.Context, o *findOptions, out *ui.Console) error {
+	return findText(ctx, &o.objectOptions, out)
+}
+
+// takeQuery returns the first argument with its query, and leaves the path as the only argument.
+func takeQuery(o *objectOptions) (text string, q browse.Query, err error) {
+	if len(o.Arguments) > 0 {
+		text = o.Arguments[0]
+		o.Arguments = o.Arguments[1:]
+	}
+	q, ok := browse.NewQuery(text)
+	if !ok {
+		return text, q, fault.New(fault.Usage, "find: TEXT is missing or empty").
+			Remedy("give a part of an id, a title or a file name: zodbrepl find contract\n" +
+				"ls lists all items of a folder")
+	}
+
+	_, isUID := graph.ParseUID(text)
+	if strings.HasPrefix(text, "/") && !isUID && isBareWord(cmp.Or(o.Arguments...)) {
+		return text, q, fault.New(fault.Usage, "find: TEXT comes before PATH").
+			Remedy("give the arguments in the other order")
+	}
+	return text, q, nil
+}
+
+// isBareWord reports whether an argument may be a word of a text, and not a path.
+func isBareWord(argument string) bool {
+	_, isOID := graph.ParseMarkedOID(argument)
+	_, isUID := graph.ParseUID(argument)
+	return argument != "" && !strings.Contains(argument, "/") && !isOID && !isUID
+}
+
+// findText is find without --class.
+func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
+	text, query, err := takeQuery(o)
+	if err != nil {
+		return err
+	}
+	mayLackQuotes := isBareWord(cmp.Or(o.Arguments...))
+
+	var m browse.Matches
+	p := newRowPrinter(out, o.NewProgress(out))
+	o.HasOneAttempt = true // it could not take its rows back
+	err = o.look(ctx, p.progress, true, func(r browse.Request) (err error) {
+		m, err = browse.Find(ctx, r, query, func(a *browse.Answer, some []browse.Match) error {
+			advisor := o.Advisor()
+			for i, item := range some {
+				some[i].Command = o.suggest(advisor, getting(item, o.at != ""), item.Origin)
+			}
+			return p.print(a, func(w io.Writer, users render.Users) { printMatches(w, some, users) })
+		})
+		return err
+	})
+	if mayLackQuotes && errors.Is(err, timeline.ErrNotFound) {
+		return fault.New(nil, "the second argument is PATH").Because(err).
+			Remedy("a text with spaces needs quotes; a path begins with the site, as in /Plone/news")
+	}
+	if err != nil {
+		return err
+	}
+
+	if hint := hintForText(text); hint != "" && len(m.Items) == 0 {
+		m.Warnings = append(m.Warnings, hint)
+	}
+	return p.end(m, &m.Answer, matchSummary(m.Items))
+}
+
+// hintForText returns why a text may have found nothing, "" if it looks as intended.
+func hintForText(text string) string {
+	_, isUID := graph.ParseUID(text)
+	switch {
+	case isUID:
+		return ""
+	case strings.Contains(text, "/"):
+		return "the text is compared with single ids, not with paths; ls and show take a path or an address"
+	case strings.ContainsAny(text, "*?[") || strings.HasPrefix(text, "%") || strings.HasSuffix(text, "%"):
+		return "the text has no wildcards, and may be anywhere in a name: give .pdf, not *.pdf"
+	}
+	return ""
+}
+
+// getting returns the command that writes the wanted file of an item, exports the item, or shows a current tool.
+// hasMoment: the search was of the state at --at.
+func getting(m browse.Match, hasMoment bool) fault.Command {
+	which := []any{"--oid", fmt.Sprintf("%#x", uint64(m.OID))}
+	if m.HadPath {
+		which = []any{"--path", graph.Typable(m.Path)}
+	}
+	if m.Removal != nil {
+		which = append(which, "--at", "before:"+m.Removal.TID.String())
+	} else if m.IsDeleted || hasMoment {
+		which = append(which, "--at", m.LastTID.String())
+	}
+
+	switch {
+	case m.File != nil && m.File.Field != "":
+		return fault.Run("dump", which...).With("--field", m.File.Field, "-o", m.File.Name)
+	case m.File != nil:
+		return fault.Run("dump", which...).With("-o", m.File.Name)
+	case m.IsTool && !m.IsDeleted:
+		return fault.Run("show", which...)
+	case m.HasParent:
+		which = append(which, "--cut-parents")
+	}
+	return fault.Run("export", which...).With("-o", browse.SafeFileName(m.Name, fmt.Sprintf("-%x.zexp", uint64(m.OID))))
+}
+
+func printMatches(w io.Writer, all []browse.Match, users render.Users) {
+	for _, m := range all {
+		name := cmp.Or(graph.Typable(m.Path), fmt.Sprintf("oid %#x", uint64(m.OID)))
+		plain.Fprintf(w, "%s (%s)\n", name, typeAndTitle(m.Item))
+		if m.FileName != "" {
+			plain.Fprintf(w, "  has the file %q\n", m.FileName)
+		}
+		if m.LastChange != nil && !m.LastChange.Time.IsZero() {
+			plain.Fprintf(w, "  changed at %s\n", users.Change(*m.LastChange))
+		}
+		if m.IsDeleted {
+			plain.Fprintf(w, "  %s\n", deletionText(m, users))
+		}
+		plain.Fprintf(w, "  %s\n", m.Command)
+	}
+}
+
+func deletionText(m browse.Match, users render.Users) string {
+	text := "deleted"
+	if m.Folder != "" {
+		text += " with " + graph.Typable(m.Folder)
+	}
+	if m.Removal == nil {
+		return fmt.Sprintf("%s after %s; it is not known when or by whom", text, ui.LocalTIDTime(m.LastTID))
+	}
+	return text + " at " + users.Change(*m.Removal)
+}
+
+func matchSummary(all []browse.Match) string {
+	deleted := 0
+	for _, m := range all {
+		if m.IsDeleted {
+			deleted++
+		}
+	}
+
+	summary := fault.Count(len(all), "item") + " found"
+	if len(all) > 0 {
+		summary += fmt.Sprintf(": %d current, %d deleted", len(all)-deleted, deleted)
+	}
+	return summary
+}
