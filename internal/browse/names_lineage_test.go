@@ -122,6 +122,7 @@ func TestALaterPathWorksAtAnEarlierMoment(t *testing.T) {
 func TestAnItemWithoutANameIsNotTakenForOneThatHasGotItsOID(t *testing.T) {
 	s := newSite(t)
 	s.commit("", smallTree(newsTree, tuple{1, 2}, page))
+	s.commit("", smallTree(newsTree, "named", page))
 	s.commit("", smallTree(newsTree))
 	s.commit("", smallTree(ploneTree, "blog", news))
 	require.Equal(t, "First", s.show("/Plone/blog/oid-6").Item.Title)

@@ -117,8 +117,9 @@ func TestAnUnreadableItemMayHaveTheUID(t *testing.T) {
 	require.Contains(t, s.show(newsUID).Warnings[0], "an item that cannot be read may have it too")
 }
 
-func TestAUIDIsFoundAlthoughTheIndexFileIsMissingItsItem(t *testing.T) {
+func TestADuplicateUIDIsFoundAlthoughTheIndexFileIsMissingItsItem(t *testing.T) {
 	s := newSiteWithUIDs(t)
+	s.commit("", item(pdf, "_plone.uuid", pageUID))
 	var filler []fixtures.Record // LoadIndex compares the last records
 	for id := range oid(1000) {
 		filler = append(filler, item(free+1+id))
@@ -139,5 +140,6 @@ func TestAUIDIsFoundAlthoughTheIndexFileIsMissingItsItem(t *testing.T) {
 	_, _, err = file.LoadIndex(s.G.Path() + ".index")
 	require.NoError(t, err)
 
-	require.Equal(t, page, s.show(pageUID, onlyFile).OID)
+	_, err = Show(t.Context(), s.ask(pageUID, onlyFile))
+	require.ErrorContains(t, err, "is ambiguous")
 }

@@ -62,7 +62,7 @@ func (v View) IsSame(ctx context.Context, x Value, later Identity) (bool, error)
 		return likeness == Same, nil
 	}
 
-	m, err := v.Map(ctx, MapOptions{NoItems: true})
+	m, err := v.mapAnyIndex(ctx, func() MapOptions { return MapOptions{NoItems: true} })
 	if err != nil {
 		return false, err
 	}

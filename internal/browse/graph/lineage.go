@@ -187,23 +187,6 @@ func (s *lineageSearch) visitEachUnder(v View, from waypoint, key any) {
 	}
 }
 
-// visitUnnamed visits a member whose key cannot be a part of a path, if a waypoint has had it.
-func (s *lineageSearch) visitUnnamed(v View, from waypoint, oid filestorage.OID) {
-	isWanted := func(m Member) bool { return m.OID == oid && m.Name == "" && m.IsStrong() && !m.IsValue }
-	at := waypoint{oid, from.depth + 1}
-	for m, err := range v.Members(s.ctx, from.oid, s.isZope) {
-		if !s.fails(err) && isWanted(m) {
-			s.visit(v, at)
-			return
-		}
-	}
-	for m, err := range v.FormerMembers(s.ctx, from.oid, s.isZope, 0) {
-		if !s.fails(err) && isWanted(m.Member) {
-			s.visit(m.View, at)
-		}
-	}
-}
-
 // nextWaypoint is a Target: the object under a key of a waypoint, unless it was visited. If the key has a plain value,
 // the following names lead through that.
 type nextWaypoint struct {

@@ -6,13 +6,12 @@ import (
 	"zodbrepl/filestorage"
 )
 
-// mapItems makes a Map of only the items, also if the index is from a file. It trusts such an index unless an item is
-// missing or cannot be read; then it calls options again, for a Map with a new index.
-func (v View) mapItems(ctx context.Context, options func() MapOptions) (*Map, error) {
+// mapAnyIndex is Map also for an index from a file. It trusts such an index unless an object is missing or cannot be
+// read; then it calls options again, for a Map with a new index.
+func (v View) mapAnyIndex(ctx context.Context, options func() MapOptions) (*Map, error) {
 	reindex := v.Reindex
 	v.Reindex = nil // the index must not change under a Map
 	o := options()
-	o.NoParts = true
 
 	hasMissing := false
 	shared := o.Shared
@@ -33,7 +32,7 @@ func (v View) mapItems(ctx context.Context, options func() MapOptions) (*Map, er
 		return nil, err
 	}
 	v.index = index
-	return v.mapItems(ctx, options)
+	return v.mapAnyIndex(ctx, options)
 }
 
 // locate returns an object at its path if it is an item that has one, and else as its oid is found.
@@ -50,7 +49,7 @@ func (m *Map) locate(ctx context.Context, oid filestorage.OID) (*Found, error) {
 
 // foundAt returns an ending as a search from this view finds it: with the path that it had then.
 func (v View) foundAt(ctx context.Context, e ending, progress func(done, total int64)) (*Found, error) {
-	m, err := e.view.mapItems(ctx, func() MapOptions { return MapOptions{Progress: progress} })
+	m, err := e.view.mapAnyIndex(ctx, func() MapOptions { return MapOptions{NoParts: true, Progress: progress} })
 	if err != nil {
 		return nil, err
 	}

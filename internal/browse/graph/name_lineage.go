@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 
 	"zodbrepl/filestorage"
 )
@@ -93,44 +91,4 @@ func (n *Name) Namesakes(ctx context.Context, v View, found *Found) (others []Na
 		}
 	}
 	return others
-}
-
-// parseOIDStep returns the oid of a name such as oid-2a, which stands for a member without a name.
-func parseOIDStep(name string) (_ filestorage.OID, ok bool) {
-	if !strings.HasPrefix(name, "oid") {
-		return 0, false
-	}
-	return ParseMarkedOID(name)
-}
-
-// readFromOID changes to the reading of a path that begins at its last oid, and reports whether it has. It does not if
-// the names before the oid lead to folders that have not had that object since a pack: ZODB may have used the oid
-// again, and an earlier chain has the object that is meant.
-func (n *Name) readFromOID(v View) bool {
-	if n.isRelative {
-		return false
-	}
-	names := n.lineage.path.names
-	for i, name := range slices.Backward(names) {
-		oid, ok := parseOIDStep(name)
-		if !ok {
-			continue
-		}
-		n.isRelative = true
-		if n.lineage.reaches(1) && !n.lineage.reaches(i+1) && v.isPacked() {
-			return false
-		}
-
-		n.Path = NewPath(strings.Join(names[i+1:], "/"))
-		n.Path.origin = &oid
-		n.lineage = newLineage(n.Path)
-		return true
-	}
-	return false
-}
-
-// isPacked reports whether the file is known to begin with a packed transaction.
-func (v View) isPacked() bool {
-	first, err := v.file.TransactionAt(filestorage.MagicSize)
-	return err == nil && first.Status == filestorage.StatusPacked
 }

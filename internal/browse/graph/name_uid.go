@@ -107,7 +107,7 @@ type uidSearch struct {
 
 // newest returns the item, nil if no view since the pack has it.
 func (s *uidSearch) newest(v View) (_ *Found, err error) {
-	s.items, err = v.mapItems(s.ctx, func() MapOptions { return s.mapOptions(v) })
+	s.items, err = v.mapAnyIndex(s.ctx, func() MapOptions { return s.mapOptions(v) })
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (s *uidSearch) mapOptions(v View) MapOptions {
 	s.hasOthers = make([]bool, v.Slots())
 	s.unread = nil
 
-	o := MapOptions{Progress: s.progress}
+	o := MapOptions{NoParts: true, Progress: s.progress}
 	o.Listing = func(slot Slot, x Value) {
 		s.hasUID[slot] = x.UID() == s.uid
 		s.hasOthers[slot] = x.Record().Prev != 0
