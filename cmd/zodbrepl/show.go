@@ -28,16 +28,22 @@ writes a whole text. For a page of Volto, it also prints the text.
 attributes. It reads the earlier chains of all copies for the time before
 the last pack; --since ends that search.
 
+--diff implies --history, and adds the old and the new values. In a text or a
+page of Volto, it marks the [-removed-] and the {+added+} words. If a change
+is too large to show, it prints the commands that write both versions.
+
 --referrers lists the objects that refer to it, and its path from the root.
 This reads every object of the database. It also works for the oid of an
 object that is missing, as in a POSKeyError.`,
 		Example: "zodbrepl show /Plone/news/item --history -r /var/backups/zodb",
-		Usual:   "repository data at history referrers",
+		Usual:   "repository data at history diff referrers",
 		Unused: []app.Unused{
 			{Options: "since", Why: "requires --history",
-				When: func(v *app.Values) bool { return !v.IsOn("history") }},
+				When: func(v *app.Values) bool { return !v.IsOn("history") && !v.IsOn("diff") }},
 			{Options: "referrers", Why: "cannot be used with --history",
 				When: func(v *app.Values) bool { return v.IsOn("history") }},
+			{Options: "referrers", Why: "cannot be used with --diff",
+				When: func(v *app.Values) bool { return v.IsOn("diff") }},
 		},
 		Options: func() app.Options { return &showOptions{} },
 		Run:     app.Each(runShow),
@@ -46,24 +52,26 @@ object that is missing, as in a POSKeyError.`,
 
 type showOptions struct {
 	objectOptions
-	history, referrers bool
+	history, diff, referrers bool
 }
 
 func (o *showOptions) Flags() []cli.Flag {
 	return o.objectFlags(app.BoolFlag(&o.history, "history", "list the revisions of the object"),
+		app.BoolFlag(&o.diff, "diff", "list the revisions with their old and new values"),
 		o.sinceFlag("with --history, list only the revisions"),
 		app.BoolFlag(&o.referrers, "referrers", "list what refers to the object, and its path from the root"))
 }
 
 func runShow(ctx context.Context, o *showOptions, out *ui.Console) error {
+	if o.history || o.diff {
+		return showHistory(ctx, o, out)
+	}
+
 	ask, details := browse.Show, printAttributes
-	if o.history {
-		ask, details = browse.History, printRevisions
-	} else if o.referrers {
+	if o.referrers {
 		ask, details = browse.Referrers, printReferrers
 	}
 	var res browse.Object
-	o.HasOneAttempt = o.history // it would go on past a damaged file
 	err := o.look(ctx, o.NewProgress(out), !o.referrers, func(r browse.Request) (err error) {
 		res, err = ask(ctx, r)
 		return err
@@ -71,14 +79,27 @@ func runShow(ctx context.Context, o *showOptions, out *ui.Console) error {
 	if err != nil {
 		return err
 	}
-	return render.ReportAnswer(out, res, &res.Answer, func(w io.Writer, t *ui.Table) {
-		if item := res.Item; item.LastChange != nil {
-			plain.Fprintf(w, "%s (oid %#x, %s)\nlast changed at %s\n\n", typeAndTitle(item), uint64(item.OID),
-				item.Class, render.NewUsers(res.Logins, t.IsTerminal).Change(*item.LastChange))
+	return reportObject(out, res, details)
+}
+
+func reportObject(out *ui.Console, o browse.Object, details func(*ui.Table, browse.Object)) error {
+	return render.ReportAnswer(out, o, &o.Answer, func(w io.Writer, t *ui.Table) {
+		if o.Item.LastChange != nil {
+			printItem(w, o.Item)
+			printLastChange(w, o.Item, render.NewUsers(o.Logins, t.IsTerminal))
+			fmt.Fprintln(w)
 		}
 		t.KeepsLast = true
-		details(t, res)
+		details(t, o)
 	})
+}
+
+func printItem(w io.Writer, item browse.Item) {
+	plain.Fprintf(w, "%s (oid %#x, %s)\n", typeAndTitle(item), uint64(item.OID), item.Class)
+}
+
+func printLastChange(w io.Writer, item browse.Item, users render.Users) {
+	plain.Fprintf(w, "last changed at %s\n", users.Change(*item.LastChange))
 }
 
 func printAttributes(t *ui.Table, o browse.Object) {
@@ -91,23 +112,6 @@ func printAttributes(t *ui.Table, o browse.Object) {
 	}
 	for _, paragraph := range o.Paragraphs {
 		plain.Fprintf(t.W, "  %s\n", strings.Join(strings.Fields(paragraph), " "))
-	}
-}
-
-func printRevisions(t *ui.Table, o browse.Object) {
-	users := render.NewUsers(o.Logins, t.IsTerminal)
-	t.Add("TIME", "TRANSACTION", "BY", "CHANGED")
-	for _, r := range o.Revisions {
-		changed := cmp.Or(strings.Join(r.Changed, ", "), "(nothing)")
-		if r.Kind != browse.Changed {
-			changed = "(" + r.Kind + ")"
-		} else if r.IsAfterGap {
-			changed += " (perhaps in earlier revisions that no backup has)"
-		}
-		if r.At != r.TID {
-			changed += "; to read it, give --at " + r.At.String()
-		}
-		t.Add(ui.LocalTime(r.Time), r.TID, cmp.Or(users.Text(r.User), "-"), changed)
 	}
 }
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse/changes"
 	"zodbrepl/internal/browse/content"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
@@ -22,7 +22,8 @@ type Revision struct {
 	// IsAfterGap reports that no backup has the state just before it: there may have been further revisions.
 	IsAfterGap bool `json:"is_after_gap"`
 	// At is a recovery point that has this revision. It is the tid, unless only a packed file has the revision.
-	At filestorage.TID `json:"whole_at_tid"`
+	At   filestorage.TID `json:"whole_at_tid"`
+	Diff *Diff           `json:"revision_diff,omitempty"` // see HistoryOptions.WithDiff
 }
 
 // The kinds of a Revision.
@@ -34,51 +35,101 @@ const (
 
 const maxRevisions = 5000
 
+// HistoryOptions say how StreamHistory reports revisions.
+type HistoryOptions struct {
+	// WithDiff gives each revision a Diff. Only Each gets that: all of them together may not fit into memory.
+	WithDiff bool
+	// Each gets the answer so far, and the next revisions that are final. It is called before the search leaves a file,
+	// even without revisions, and with WithDiff after each revision. May be nil.
+	Each func(*Object, []Revision) error
+}
+
 // History returns the revisions of an object, the last one first. It reads earlier chains until it has the creation,
 // or all after Since.
-func History(ctx context.Context, r Request) (o Object, err error) {
+func History(ctx context.Context, r Request) (Object, error) {
+	return StreamHistory(ctx, r, HistoryOptions{})
+}
+
+// StreamHistory is History that also passes on each revision as soon as it is known.
+func StreamHistory(ctx context.Context, r Request, options HistoryOptions) (o Object, err error) {
 	r.UsesIndex = true
-	s, h := newSearch(r, &o.Answer), &history{Object: &o, since: r.Since}
+	s := newSearch(r, &o.Answer)
 	s.goesOn = true
+	h := &history{Object: &o, HistoryOptions: options, search: s}
+
 	err = s.each(ctx, func(f *timeline.File, found *graph.Found) (more bool, err error) {
-		if found != nil {
+		switch {
+		case found != nil:
 			if c := o.readItem(ctx, f, found); c != nil {
 				h.identity, h.isZope = found.View.Identity(c.Value), found.IsZope
 			}
-			return h.follow(ctx, f, found.View)
-		} else if o.Revisions == nil {
+			more, err = h.follow(ctx, f, found.View)
+		case o.Revisions == nil:
 			return true, nil
+		default:
+			more, err = h.resume(ctx, f)
 		}
-		return h.resume(ctx, f)
+		if more && err == nil {
+			err = h.passOn(len(o.Revisions) - 1) // the next file completes the oldest one
+		}
+		return more, err
 	})
+	if err != nil {
+		return o, err
+	}
+
 	if n := len(o.Revisions); n > 0 && o.Revisions[n-1].Kind == Unknown && o.Revisions[n-1].IsAfterGap {
 		o.warn("revisions before %s are not known: %s", tidText(o.Revisions[n-1].TID), s.whyNoEarlier(ctx))
 	}
-	o.takeLastEditFromRevisions()
-	return o, err
-}
-
-// takeLastEditFromRevisions corrects the last change of the item: earlier chains may have an edit that a pack removed.
-func (o *Object) takeLastEditFromRevisions() {
-	for _, r := range o.Revisions {
-		if r.Kind == Unknown || r.IsAfterGap {
-			return
-		}
-		if r.Kind == Created || !content.IsVisit(r.Changed) {
-			o.Item.LastChange = &r.Change
-			o.Warnings = slices.DeleteFunc(o.Warnings, func(w string) bool { return w == packedEditNote(o.Name()) })
-			return
-		}
-	}
+	h.isInterrupted = ctx.Err() != nil
+	return o, h.passOn(len(o.Revisions))
 }
 
 type history struct {
 	*Object
-	since    filestorage.TID
+	HistoryOptions
+	search   *search
 	identity graph.Identity
 	isZope   bool
-	isCut    bool              // not all entries are compared
-	later    map[string]uint64 // the digests of the last revision in the list; nil: it cannot be read
+	isCut    bool    // not all entries are compared
+	later    version // of the last revision in the list
+
+	passed        int   // the number of revisions that Each has got
+	failed        error // of Each
+	isInterrupted bool
+}
+
+// passOn reports the revisions before an index, which are final.
+func (h *history) passOn(end int) error {
+	some := h.Revisions[h.passed:end]
+	h.passed = end
+	for i, r := range some {
+		h.takeLastEdit(r)
+		if h.WithDiff && r.Diff == nil {
+			some[i].Diff = &Diff{Note: h.whyNoDiff(r)}
+		}
+	}
+
+	if h.Each != nil && h.failed == nil {
+		h.failed = h.Each(h.Object, some)
+	}
+	for i := range some {
+		some[i].Diff = nil
+	}
+	return h.failed
+}
+
+// takeLastEdit corrects the last change of the item: earlier chains may have an edit that a pack removed.
+func (o *Object) takeLastEdit(r Revision) {
+	switch {
+	case o.IsLastChangeFinal:
+	case r.Kind == Unknown || r.IsAfterGap:
+		o.IsLastChangeFinal = true
+	case r.Kind == Created || !content.IsVisit(r.Changed):
+		o.IsLastChangeFinal = true
+		o.Item.LastChange = &r.Change
+		o.Warnings = slices.DeleteFunc(o.Warnings, func(w string) bool { return w == packedEditNote(o.Name()) })
+	}
 }
 
 // resume continues in an earlier file, unless a pack has removed the same states from that.
@@ -123,33 +174,25 @@ func (h *history) isOtherObject(ctx context.Context, v graph.View, isBeforeGap b
 // follow lists the revisions from a view back to the pack.
 func (h *history) follow(ctx context.Context, f *timeline.File, v graph.View) (more bool, _ error) {
 	for {
-		digests, newest, err := h.state(v.Walk(ctx))
-		later := &Revision{}
-		if n := len(h.Revisions); n > 0 {
-			later = &h.Revisions[n-1]
-		}
+		earlier, newest, err := h.readVersion(ctx, f, v)
 		if errors.Is(err, graph.ErrMissing) {
-			if !later.IsAfterGap {
-				later.Kind = Created
-			}
+			h.noteCreation()
 			h.notePredecessor(ctx, v)
 			return false, nil
 		} else if err != nil {
 			return false, err
 		}
-		if digests != nil && h.later != nil {
-			later.Kind, later.Changed = Changed, differences(digests, h.later)
-			if later.Changed == nil && h.isCut {
-				later.Kind = Unknown
-			}
-		}
-		if h.later = digests; newest.TID <= h.since {
-			return false, nil
+
+		err = h.compareWith(earlier)
+		if err != nil || newest.TID <= h.search.Since {
+			return false, err
 		}
 		if len(h.Revisions) == maxRevisions {
 			return false, fault.New(nil, "only the last %d revisions are listed", maxRevisions).
-				Remedy("for the earlier ones, give --at before:%s", later.TID)
+				Remedy("for the earlier ones, give --at before:%s", h.oldest().TID)
 		}
+		h.showProgress(f, v)
+
 		t, err := f.File().TransactionAt(int64(newest.TxnPos))
 		if err != nil {
 			return false, err
@@ -159,9 +202,55 @@ func (h *history) follow(ctx context.Context, f *timeline.File, v graph.View) (m
 			r.IsAfterGap = true
 			r.At, err = f.PackedTo(ctx, 0)
 		}
+		h.later.at.TID = r.At // people know this tid from the list
 		if h.Revisions = append(h.Revisions, r); !ok {
 			return true, err
 		}
+	}
+}
+
+// oldest returns the last revision in the list, nil if there is none.
+func (h *history) oldest() *Revision {
+	if len(h.Revisions) == 0 {
+		return nil
+	}
+	return &h.Revisions[len(h.Revisions)-1]
+}
+
+// noteCreation completes the oldest revision, before which the object is missing.
+func (h *history) noteCreation() {
+	if r := h.oldest(); r != nil && !r.IsAfterGap {
+		r.Kind = Created
+		r.Diff = h.diff(version{state: &changes.State{}})
+	}
+}
+
+// compareWith completes the oldest revision with the version before it.
+func (h *history) compareWith(earlier version) error {
+	r := h.oldest()
+	if earlier.digests != nil && h.later.digests != nil {
+		r.Kind, r.Changed = Changed, differences(earlier.digests, h.later.digests)
+		if r.Changed == nil && h.isCut {
+			r.Kind = Unknown
+		} else {
+			r.Diff = h.diff(earlier)
+		}
+	}
+	h.later = earlier
+
+	if r == nil || !h.WithDiff {
+		return nil
+	}
+	return h.passOn(len(h.Revisions))
+}
+
+// revisionsPerStep is the number of revisions between two reports of progress.
+const revisionsPerStep = 100
+
+// showProgress reports how far back in a file the search has come.
+func (h *history) showProgress(f *timeline.File, v graph.View) {
+	if h.search.Progress != nil && (len(h.Revisions)+1)%revisionsPerStep == 0 {
+		h.search.Progress(f.End()-v.End(), f.End())
 	}
 }
 
@@ -176,31 +265,6 @@ func (h *history) notePredecessor(ctx context.Context, v graph.View) {
 		last, _, _ := earlier.View.Last() // the search has come by it
 		h.warn("another object had this path before; for its history, give --at %s", last.TID)
 	}
-}
-
-// state returns the digests of the object, nil if it cannot be read, and the newest of its records.
-func (h *history) state(w *graph.Walk) (map[string]uint64, filestorage.Record, error) {
-	c, err := content.Read(w, h.OID, h.isZope, content.Thorough)
-	if errors.Is(err, graph.ErrMissing) || errors.Is(err, context.Canceled) {
-		return nil, filestorage.Record{}, err
-	} else if h.problem(h.Path, err); err != nil {
-		r, err := w.Header(h.OID)
-		return nil, r, err
-	}
-	if c.ReadEntries() {
-		h.isCut = true
-		h.problem("", fault.New(nil, "only the first %d entries are compared", content.MaxEntries).
-			Remedy("ls --deleted lists the objects that were removed"))
-	}
-	h.problem(h.Path, c.Unread)
-	h.warnOfOmissions(h.Name(), c)
-	if names := c.LinkedItems(); names != nil && !c.IsFolder() {
-		h.warn("changes in these items of their own are left out: %s", strings.Join(names[:min(len(names), 10)], ", "))
-	}
-	if c.IsSite() {
-		h.warn("changes within %s, the site's registries of its items, are left out", graph.Utilities)
-	}
-	return c.Digests(), w.LastRecord(), nil
 }
 
 func differences(a, b map[string]uint64) (names []string) {

@@ -22,6 +22,8 @@ type Object struct {
 	Way           []Place `json:"way_from_root,omitempty"`
 	Referrers     []Place `json:"referrers,omitempty"`
 	ReferrerCount int64   `json:"referrer_count,omitempty"`
+	// IsLastChangeFinal reports that no further revision of a history can correct the last change of the item.
+	IsLastChangeFinal bool `json:"-"`
 }
 
 // Attribute has a value for people: see content.Format.

@@ -20,7 +20,9 @@ import (
 var allowed = []struct{ from, to string }{
 	{"internal/browse", "internal/... filestorage filestorage/objects incremental/blob incremental/repository " +
 		"restore"},
-	{"internal/browse/content", "filestorage filestorage/objects internal/browse/graph internal/fault " +
+	{"internal/browse/changes", "filestorage internal/fault internal/text/worddiff"},
+	{"internal/browse/content", "internal/browse/changes " +
+		"filestorage filestorage/objects internal/browse/graph internal/fault " +
 		"internal/text/units internal/zodb/pickle"},
 	{"internal/browse/graph", "filestorage filestorage/objects internal/fault internal/streams internal/zodb/pickle " +
 		"internal/zodb/sweep"},
@@ -98,6 +100,7 @@ var allowed = []struct{ from, to string }{
 	// The model of the simulated site shares no code with the product.
 	{"internal/testing/sitetest", "internal/testing/s3test"},
 	{"internal/text/moment", "filestorage internal/fault internal/sys/timezone"},
+	{"internal/text/worddiff", ""},
 	{"internal/zodb/revisions", "filestorage"},
 	{"internal/zodb/salvage", "filestorage internal/fault"},
 	{"internal/zodb/sweep", "filestorage internal/streams"},

@@ -57,8 +57,9 @@ func (s TableStyle) TIDTime(tid filestorage.TID) string {
 // Table aligns rows. At a terminal it shortens the last column to fit.
 type Table struct {
 	TableStyle
-	W    io.Writer
-	rows [][]string
+	W      io.Writer
+	rows   [][]string
+	widths map[int]int // of the columns of the parts that are printed
 	// IsRight has the columns that are aligned to the right, and KeepsLast the last one whole.
 	IsRight   []int
 	KeepsLast bool
@@ -76,7 +77,17 @@ func (t *Table) Add(cells ...any) { t.rows = append(t.rows, t.texts(cells)) }
 
 // Flush prints the rows so far.
 func (t *Table) Flush() error {
-	widths := map[int]int{}
+	err := t.FlushPart()
+	t.widths = nil
+	return err
+}
+
+// FlushPart is Flush for a table that goes on: the columns of its later rows are at least as wide.
+func (t *Table) FlushPart() error {
+	if t.widths == nil {
+		t.widths = map[int]int{}
+	}
+	widths := t.widths
 	for _, row := range t.rows {
 		for i, cell := range row {
 			if n := runewidth.StringWidth(cell); n <= widestCell {

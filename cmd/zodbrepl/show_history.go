@@ -1,0 +1,199 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"unicode"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/changes"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/plain"
+)
+
+// showHistory is show --history. Without --diff, a script gets the result at the end: the last change in its head, and
+// the widths of its columns, depend on all revisions.
+func showHistory(ctx context.Context, o *showOptions, out *ui.Console) error {
+	p := &historyPrinter{options: o, out: out, progress: o.NewProgress(out), advisor: o.Advisor(),
+		table: out.NewTable()}
+	options := browse.HistoryOptions{WithDiff: o.diff}
+	if o.diff || ui.IsTerminal(out.Stdout) && !out.JSON {
+		options.Each = p.print
+	}
+
+	var res browse.Object
+	o.HasOneAttempt = true // it would go on past a damaged file
+	err := o.look(ctx, p.progress, true, func(r browse.Request) (err error) {
+		res, err = browse.StreamHistory(ctx, r, options)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	if options.Each == nil {
+		return reportObject(out, res, func(t *ui.Table, o browse.Object) {
+			addRevisionTitles(t)
+			addRevisions(t, o.Revisions, render.NewUsers(o.Logins, t.IsTerminal))
+		})
+	}
+	return cmp.Or(p.end(res), res.Err())
+}
+
+func addRevisionTitles(t *ui.Table) { t.Add("TIME", "TRANSACTION", "BY", "CHANGED") }
+
+func addRevisions(t *ui.Table, revisions []browse.Revision, users render.Users) {
+	for _, r := range revisions {
+		changed := cmp.Or(strings.Join(r.Changed, ", "), "(nothing)")
+		if r.Kind != browse.Changed {
+			changed = "(" + r.Kind + ")"
+		} else if r.IsAfterGap {
+			changed += " (perhaps in earlier revisions that no backup has)"
+		}
+		if r.At != r.TID {
+			changed += "; to read it, give --at " + r.At.String()
+		}
+		t.Add(ui.LocalTime(r.Time), r.TID, cmp.Or(users.Text(r.User), "-"), changed)
+	}
+}
+
+// historyPrinter prints revisions as they are found.
+type historyPrinter struct {
+	options  *showOptions
+	out      *ui.Console
+	progress *ui.StepProgress
+	advisor  app.Advisor
+	table    *ui.Table
+
+	hasHead, hasLastChange bool
+	count                  int // of the printed revisions
+}
+
+func (p *historyPrinter) print(o *browse.Object, revisions []browse.Revision) error {
+	if ui.IsTerminal(p.out.Stdout) {
+		p.progress.End()
+	}
+	for _, r := range revisions {
+		p.addCommands(o.OID, r.Diff)
+	}
+	defer func() { p.count += len(revisions) }()
+	if p.out.JSON {
+		return p.printJSON(revisions)
+	}
+
+	users := render.NewUsers(o.Logins, p.table.IsTerminal)
+	if !p.hasHead {
+		p.printHead(p.table.W, o, users)
+	}
+	if p.options.diff {
+		return render.PrintDiffs(p.out.Stdout, revisions, users)
+	}
+
+	p.table.KeepsLast = true
+	if p.count == 0 && len(revisions) > 0 {
+		addRevisionTitles(p.table)
+	}
+	addRevisions(p.table, revisions, users)
+	return p.table.FlushPart()
+}
+
+// printHead leaves the last change to end if an earlier chain may correct it.
+func (p *historyPrinter) printHead(w io.Writer, o *browse.Object, users render.Users) {
+	p.hasHead = true
+	render.PrintMoment(w, &o.Answer, users)
+	if o.Item.LastChange == nil {
+		return
+	}
+
+	printItem(w, o.Item)
+	p.hasLastChange = o.IsLastChangeFinal
+	if p.hasLastChange && !p.options.diff {
+		printLastChange(w, o.Item, users)
+	}
+	fmt.Fprintln(w)
+}
+
+// revisionsBegin is the beginning of a history with --diff in JSON. The revisions come first, as they are found.
+const revisionsBegin = "{\n  \"revisions\": ["
+
+func (p *historyPrinter) printJSON(revisions []browse.Revision) error {
+	var text bytes.Buffer
+	for i, r := range revisions {
+		var one bytes.Buffer
+		if err := ui.PrintDocument(&one, r); err != nil {
+			return err
+		}
+
+		if p.count+i == 0 {
+			text.WriteString(revisionsBegin)
+		} else {
+			text.WriteString(",")
+		}
+		lines := "\n" + strings.TrimSpace(one.String())
+		text.WriteString(strings.ReplaceAll(lines, "\n", "\n    ")) // no string of JSON has a newline
+	}
+	_, err := text.WriteTo(p.out.Stdout)
+	return err
+}
+
+// end prints what follows the revisions.
+func (p *historyPrinter) end(o browse.Object) error {
+	if !p.out.JSON || p.count == 0 {
+		return p.out.Report(o, func(w io.Writer) {
+			users := render.NewUsers(o.Logins, ui.IsTerminal(p.out.Stdout))
+			if p.count == 0 {
+				fmt.Fprintln(w, "no revisions were found")
+			}
+			if !p.hasLastChange && !p.options.diff && o.Item.LastChange != nil {
+				printLastChange(w, o.Item, users)
+			}
+			render.PrintCaveats(w, &o.Answer, users)
+		})
+	}
+
+	var rest bytes.Buffer
+	o.Revisions = nil
+	if err := ui.PrintDocument(&rest, o); err != nil {
+		return err
+	}
+	_, err := io.WriteString(p.out.Stdout, "\n  ],"+strings.TrimPrefix(rest.String(), "{"))
+	return err
+}
+
+// addCommands gives the differences that are not shown in full the commands that write both versions. d may be nil.
+func (p *historyPrinter) addCommands(oid filestorage.OID, d *browse.Diff) {
+	if d == nil {
+		return
+	}
+	for i := range d.Differences {
+		difference := &d.Differences[i]
+		add := func(f changes.Field, v browse.Version) {
+			if f.Name != "" && plain.Line(f.Name) == f.Name { // else nobody could paste it
+				command := p.options.suggest(p.advisor, dumping(oid, f, v), v.Origin)
+				difference.Commands = append(difference.Commands, command)
+			}
+		}
+		add(difference.OldField, d.Before)
+		add(difference.NewField, d.After)
+	}
+}
+
+// dumping returns the command that writes one version of a field. The item may have had another path then.
+func dumping(oid filestorage.OID, f changes.Field, v browse.Version) fault.Command {
+	safe := func(r rune) rune {
+		if r < 0x80 && (unicode.IsLetter(r) || unicode.IsDigit(r) || r == '.') {
+			return r
+		}
+		return '_'
+	}
+	name := strings.Map(safe, fmt.Sprintf("%.100s", f.Name)) + "-" + v.TID.String() + strings.Map(safe, f.Extension)
+	return fault.Run("dump", "--oid", fmt.Sprintf("%#x", uint64(oid)), "--field", f.Name, "--at", v.TID, "-o", name)
+}
