@@ -23,7 +23,7 @@ import (
 func findCommand() *app.Command {
 	c := lookCommand(&app.Command{
 		Name:  "find",
-		Usage: "find current and deleted items by id, title or file name",
+		Usage: "find items by id, title or file name, or the uses of a class",
 		Text: `Lists the items at or below PATH whose id, title or file name contains TEXT,
 whatever its case and accents, each with the command that gets it. TEXT has no
 wildcards. It may also be a UID, or an address with resolveuid.
@@ -31,25 +31,32 @@ wildcards. It may also be a UID, or an address with resolveuid.
 Current content comes first, then Zope's tools, then the deleted items, also
 those that went with a folder. For the time before the last pack, find reads
 the earlier chains of all copies; --since ends that search. It lists at most
-1000 current and 1000 deleted items. Finding nothing is no error.`,
+1000 current and 1000 deleted items. Finding nothing is no error.` + findClassText,
 		Example: "zodbrepl find 'annual report' /Plone -r /var/backups/zodb",
-		Usual:   "repository data at since",
+		Usual:   "repository data class at since",
 		Options: func() app.Options { return &findOptions{} },
 		Run:     app.Each(runFind),
 	})
 	c.Arguments = []string{"[TEXT]", "[PATH]"}
+	c.Unused = append(c.Unused, app.Unused{Options: "since", When: app.With("class"),
+		Why: "cannot be used with --class, which reads one state of the database"})
 	return c
 }
 
 type findOptions struct {
 	objectOptions
+	class string
 }
 
 func (o *findOptions) Flags() []cli.Flag {
-	return o.objectFlags(o.sinceFlag("of the deleted items, list only those deleted"))
+	return o.objectFlags(o.sinceFlag("of the deleted items, list only those deleted"),
+		app.TextFlag(&o.class, "class", "", "list the records that name a class which begins with `NAME`"))
 }
 
 func runFind(ctx context.Context, o *findOptions, out *ui.Console) error {
+	if o.Given["class"] {
+		return findClass(ctx, o, out)
+	}
 	return findText(ctx, &o.objectOptions, out)
 }
 

@@ -54,7 +54,7 @@ var documents = map[string][]any{
 	"du":       {browse.Usage{}},
 	"dump":     {browse.Dumped{}},
 	"export":   {export.Result{}},
-	"find":     {browse.Matches{}},
+	"find":     {browse.Matches{}, browse.ClassUses{}},
 	"handover": {handover.Result{}},
 	"healthz":  {monitor.Report{}},
 	"index":    {filestorage.FileReport{}},

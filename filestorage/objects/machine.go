@@ -61,11 +61,13 @@ type machine struct {
 	memo  []value
 	saved int     // values in the memo
 	kept  []value // the items of tuples and lists that may be a class or a reference
+	named []value // the classes so far: see Parser.Classes
 }
 
 func (m *machine) begin(data []byte, each func(Reference)) {
 	m.Reader, m.data, m.each, m.hasStr8 = *pickle.NewReader(data), data, each, false
 	m.stack, m.marks, m.memo, m.saved, m.kept = m.stack[:0], m.marks[:0], m.memo[:0], 0, m.kept[:0]
+	m.named = m.named[:0]
 }
 
 func (m *machine) text(v value) []byte { return m.data[v.from:v.to:v.to] }
@@ -358,12 +360,16 @@ func (m *machine) build(op byte, arg []byte) {
 	case pickle.OpGlobal:
 		m.require(isASCII(arg) || utf8.Valid(arg), errUnicode)
 		result = m.argument(isGlobal, arg, 1)
+		m.noteClass(result)
 	case pickle.OpStackGlobal:
 		name := m.take(2)
 		m.require(name[0].isString() && name[1].isString(), errStack)
 		result = m.sequence(isNamed, name)
+		m.noteClass(result)
 	case pickle.OpExt1, pickle.OpExt2, pickle.OpExt4:
+		m.noteClass(result)
 	case pickle.OpInst:
+		m.noteClass(m.argument(isGlobal, arg, 1))
 		m.takeMarked()
 	case pickle.OpObj:
 		call := m.takeMarked()

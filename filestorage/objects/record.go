@@ -85,8 +85,8 @@ func (p *Parser) Parse(data []byte, each func(Reference)) (class Class, err erro
 	if first.kind != isGlobal && first.kind != isNamed && first.kind != isTuple && first.kind != isBuilt {
 		return class, errors.New("the first pickle is not a class")
 	}
-	if class = p.class(first); class.Name == nil && len(p.items(first)) > 0 {
-		class = p.class(p.items(first)[0])
+	if class = p.statedClass(first); class.Name == nil && len(p.items(first)) > 0 {
+		class = p.statedClass(p.items(first)[0])
 	}
 	_, err = p.load()
 	return class, err
@@ -167,7 +167,7 @@ func (m *machine) reference(id value) (r Reference, err error) {
 	items := m.items(id)
 	switch {
 	case id.kind == isTuple && len(items) == 2:
-		id, r.Class = items[0], m.class(items[1])
+		id, r.Class = items[0], m.statedClass(items[1])
 	case id.kind == isList && len(items) == 1:
 		id, r.Weak = items[0], true
 	case id.kind == isList && len(items) == 2 && items[0].isString():
@@ -179,7 +179,7 @@ func (m *machine) reference(id value) (r Reference, err error) {
 		case form == "n" && len(args) == 2 && args[0].isString():
 			id, r.Database = args[1], m.text(args[0])
 		case form == "m" && len(args) == 3 && args[0].isString():
-			id, r.Database, r.Class = args[1], m.text(args[0]), m.class(args[2])
+			id, r.Database, r.Class = args[1], m.text(args[0]), m.statedClass(args[2])
 		}
 	}
 	r.OID, err = m.oid(id)

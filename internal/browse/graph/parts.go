@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 
 	"zodbrepl/filestorage"
 )
@@ -244,15 +245,27 @@ func (w *Walk) leadsOf(key leadsKey) (*leads, error) {
 }
 
 var (
-	genericModules = []string{"BTrees.", "persistent.", "Persistence.", "ZODB."}
+	genericPackages = []string{"BTrees", "persistent", "Persistence", "ZODB"}
 	// chunkClasses have a piece of a file, and lead to the next. All pieces are written at once.
 	chunkClasses = []string{"OFS.Image.Pdata", "plone.namedfile.file.FileChunk"}
 )
 
+// isGeneric reports whether a dotted name is in one of ZODB's packages.
+func isGeneric(name string) bool {
+	first, _, _ := strings.Cut(name, ".")
+	return slices.Contains(genericPackages, first)
+}
+
+// HasGenericClass reports whether the class of a record is one of ZODB's, such as a BTree or a persistent mapping.
+func (r Record) HasGenericClass() bool {
+	first, _, _ := bytes.Cut(r.Class.Module, []byte("."))
+	return isGeneric(string(first))
+}
+
 func (v View) parseLeads(r Record, key leadsKey) (*leads, error) {
 	class := r.Class.String()
 	l := &leads{Record: r.Record, isBlob: r.Class.IsBlob(), end: v.end}
-	l.isGeneric = IsGeneric(class)
+	l.isGeneric = isGeneric(class)
 	if slices.Contains(chunkClasses, class) {
 		return l, nil
 	}

@@ -3,7 +3,6 @@ package graph
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/internal/zodb/pickle"
@@ -141,7 +140,7 @@ func isDict(v any) bool {
 }
 
 func (w *placeWalk) attributes(items []any) {
-	isCollection := w.depth == 0 && IsGeneric(string(w.Class))
+	isCollection := w.depth == 0 && isGeneric(string(w.Class))
 	for i := 0; i+1 < len(items); i += 2 {
 		name, isName := items[i].(string)
 		switch {
@@ -155,16 +154,6 @@ func (w *placeWalk) attributes(items []any) {
 	}
 }
 
-// IsGeneric reports whether a class is one of ZODB's, such as a BTree or a persistent mapping.
-func IsGeneric(class string) bool {
-	for _, module := range genericModules {
-		if strings.HasPrefix(class, module) {
-			return true
-		}
-	}
-	return false
-}
-
 func (w *placeWalk) entries(items []any) {
 	for i := 0; i+1 < len(items); i += 2 {
 		w.entry(items[i], items[i+1])
@@ -172,9 +161,18 @@ func (w *placeWalk) entries(items []any) {
 }
 
 func (w *placeWalk) entry(key, v any) {
-	if mayHavePlaces(key) || mayHavePlaces(v) {
-		w.step("["+w.keyText(key, 0)+"]", key, v)
+	if !mayHavePlaces(key) && !mayHavePlaces(v) {
+		return
 	}
+
+	text := "[" + w.keyText(key, 0) + "]"
+	parts, isTuple := key.(pickle.Tuple)
+	if isTuple && len(parts) <= maxKeyElements { // the text shows them, and an index would suggest one of the value
+		w.step(text, parts...)
+	} else {
+		w.step(text, key)
+	}
+	w.step(text, v)
 }
 
 func (w *placeWalk) elements(elements []any) {

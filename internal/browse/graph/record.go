@@ -26,6 +26,7 @@ type Record struct {
 	Size       int64       // of the data that WriteTo writes
 
 	pickles []byte
+	parser  *objects.Parser           // that has parsed them
 	whole   func() (io.Reader, error) // the data of which pickles is shortened; nil: it is not
 	dropped []pickle.Long
 }
@@ -88,6 +89,7 @@ func (s *store) parse(r *Record, data []byte) (err error) {
 	r.Class, err = s.parser.Parse(data, func(to objects.Reference) {
 		r.References = append(r.References, Reference{to.OID, to.Weak, to.Database != nil})
 	})
+	r.parser = &s.parser
 	r.pickles = nil
 	if err == nil { // else the parser may still have those of another record
 		r.pickles = s.parser.Pickles()
@@ -161,9 +163,11 @@ func unreadable(r Record, err error) error {
 		"otherwise choose an earlier recovery point with --at before:%s", r.TID)
 }
 
-// Pickles returns the data as ZODB loads it, but that of a large record without its long strings. It returns nil for
-// a record that cannot be read.
-func (r Record) Pickles() []byte { return r.pickles }
+// IsRead reports whether the object exists, and its record could be read.
+func (r Record) IsRead() bool { return r.pickles != nil }
+
+// Classes yields those of a record that could be read, as objects.Parser.Classes does.
+func (r Record) Classes(yield func(objects.Class) bool) { r.parser.Classes(yield) }
 
 // Open returns the data as ZODB loads it.
 func (r Record) Open() (io.Reader, error) {

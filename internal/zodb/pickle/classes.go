@@ -1,7 +1,5 @@
 package pickle
 
-import "bytes"
-
 // A record of ZODB names a class in one of these ways:
 //
 //	OpGlobal, OpInst     the argument has the module and the name
@@ -9,32 +7,6 @@ import "bytes"
 //	(module, name)       a tuple of two strings in place of the class, in the first pickle or in a persistent id
 //
 // A later use of the class may fetch it from the memo, which the two pickles share.
-
-// ScanClasses calls each with the module and the name of the classes and functions in the opcodes of a record. It
-// builds no value, and so is several times as fast as OutlineRecord.
-//
-// It returns false if the record may name a wanted class in another way, which only OutlineRecord finds. isModule
-// reports whether a string can be the module of a wanted class.
-func ScanClasses(b []byte, isModule func([]byte) bool, each func(module, name []byte)) (isComplete bool) {
-	r := Reader{b: b, end: int64(len(b))}
-	for stops := 0; stops < 2; {
-		switch op, arg := r.Next(); op {
-		case OpGlobal, OpInst:
-			module, name, _ := bytes.Cut(arg, []byte("\n"))
-			each(module, name)
-		case OpBinUnicode, OpShortBinUnicode, OpBinUnicode8, OpBinString, OpShortBinString, OpBinBytes,
-			OpShortBinBytes, OpBinBytes8:
-			if isModule(arg) {
-				return false
-			}
-		case OpStackGlobal, OpString, OpUnicode, 0: // 0: the reader has failed
-			return false
-		case OpStop:
-			stops++
-		}
-	}
-	return true
-}
 
 // Record is the outline of the two pickles of a record, with the classes that they name.
 type Record struct {

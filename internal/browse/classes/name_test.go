@@ -1,0 +1,41 @@
+package classes
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/internal/fault"
+)
+
+func TestANameIsReadAsPeoplePasteIt(t *testing.T) {
+	for want, all := range map[Name][]string{
+		{"a.b.C", false}: {"a.b.C", " a.b.C\n", "'a.b.C'", `"a.b.C"`, "`a.b.C`", "“a.b.C”", "a.b C", "a.b:C", "a.b\nC",
+			"'a.b C'", "a.b.C*"},
+		{"a.b.C", true}: {"a.b.C.", "<class 'a.b.C'>", "<type 'a.b.C'>", "<InterfaceClass a.b.C>", "<SchemaClass a.b.C>",
+			"<implementedBy a.b.C>", "module 'a.b' has no attribute 'C'", "('a.b', 'C')", "(u'a.b', u'C')",
+			"AttributeError: module 'a.b' has no attribute 'C': 12", `<persistent broken a.b.C instance b'\x00\x2a'>`,
+			"<broken a.b.C instance>", "<a.b.C object at 0x7f>", "<class a.b.C at 0x7f>",
+			"Can't get attribute 'C' on <module 'a.b' from '/srv/a/b.py'>",
+			"ImportError: cannot import name 'C' from 'a.b' (/srv/a/b.py)",
+			"PicklingError: Can't pickle <class 'a.b.C'>: import of module 'a.b' failed"},
+		{"a.b", true}: {"a.b.", "a.b.*", "No module named 'a.b'", "ImportError: No module named a.b",
+			"ModuleNotFoundError: No module named 'a.b': 14", "No module named 'a.b'; 'a' is not a package"},
+		{"Bücher", false}: {"Bücher"},
+	} {
+		for _, typed := range all {
+			got, err := ParseName(typed)
+			assert.NoError(t, err, typed)
+			assert.Equal(t, want, got, typed)
+		}
+	}
+}
+
+func TestATextWithoutANameIsRefused(t *testing.T) {
+	for _, typed := range []string{"", " ", ".", "*", "''", "<class ''>", "a b c", "a.b\x1b[2J", "a.b\xff", "/Plone/news",
+		"a..b", "KeyError: 'a.b'", "POSKeyError: 0x2a"} {
+		_, err := ParseName(typed)
+		require.ErrorIs(t, err, fault.Usage, "%q", typed)
+	}
+}
