@@ -107,14 +107,20 @@ def facts(site):
     }
 
 
-def main(action, home):
-    configuration = Path(home, "zope.conf")
+def open_application(home: Path) -> Any:
+    """Starts Zope, and returns its root as the Manager has it in a request."""
+    configuration = home / "zope.conf"
     configuration.write_text(CONFIGURATION.format(home=home))
     make_wsgi_app({}, str(configuration))
     app = makerequest(Zope2.app())
     app.REQUEST["PARENTS"] = [app]
     setRequest(app.REQUEST)
     newSecurityManager(None, app.acl_users.getUser("admin").__of__(app.acl_users))
+    return app
+
+
+def main(action, home):
+    app = open_application(Path(home))
     if action == "extend":
         extend(app["Plone"])
     elif action == "edit":

@@ -152,6 +152,7 @@ func TestRandomDatabasesReadAsInZODB(t *testing.T) {
 			report := agree(t, dir, want)
 			assert.Positive(t, report.Weak)
 			assert.Positive(t, report.Foreign)
+			agreeOnClasses(t, dir, zodb)
 
 			begin := string([]byte{0x80, byte(c.protocol)})
 			if c.storage == "zlib" {
@@ -177,6 +178,7 @@ func TestDatabasesOfPython2ReadAsInZODB(t *testing.T) {
 			report := agree(t, dir, python(t, python2, nil, "records.py", filepath.Join(dir, "Data.fs")))
 			assert.EqualValues(t, 200, report.Weak)
 			assert.EqualValues(t, 200, report.Foreign)
+			agreeOnClasses(t, dir, python2)
 		})
 	}
 }
@@ -188,6 +190,7 @@ func TestAPloneSiteReadsAsInZODB(t *testing.T) {
 	built.CopyPloneSite(t, root, dir)
 	report := agree(t, dir, python(t, plone, nil, "records.py", filepath.Join(dir, "Data.fs")))
 	assert.Greater(t, report.Examined, int64(1000))
+	agreeOnClasses(t, dir, plone)
 }
 
 // damage returns a copy of data with one fault.
