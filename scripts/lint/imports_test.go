@@ -21,11 +21,10 @@ var allowed = []struct{ from, to string }{
 	{"internal/browse", "internal/... filestorage filestorage/objects incremental/blob incremental/repository " +
 		"restore"},
 	{"internal/browse/changes", "filestorage internal/fault internal/text/worddiff"},
-	{"internal/browse/content", "internal/browse/changes " +
-		"filestorage filestorage/objects internal/browse/graph internal/fault " +
 	{"internal/browse/classes", "filestorage filestorage/objects internal/browse/graph internal/fault " +
 		"internal/zodb/pickle"},
-	{"internal/browse/content", "filestorage filestorage/objects internal/browse/graph internal/fault " +
+	{"internal/browse/content", "internal/browse/changes " +
+		"filestorage filestorage/objects internal/browse/graph internal/fault " +
 		"internal/text/units internal/zodb/pickle"},
 	{"internal/browse/graph", "filestorage filestorage/objects internal/fault internal/streams internal/zodb/pickle " +
 		"internal/zodb/sweep"},
