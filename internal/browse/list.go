@@ -89,6 +89,7 @@ func List(ctx context.Context, r Request, each func(*Answer, []Item) error) (l L
 			}
 		}
 		cut.warn(&l.Answer)
+		l.warnOfUnlisted(ctx, found.View, found.Path, found.OID, found.IsZope)
 		if saved := timeline.SavedAt(r.Data); saved != nil && r.Path == "" && r.OID == nil && !r.IsExact {
 			r.Since = saved.Common
 			l.Lost = new(workIn(ctx, f.View, r))

@@ -30,7 +30,8 @@ func (w *removalWalk) survey(ctx context.Context, found *graph.Found) (err error
 		}
 	}
 	o.Listing = func(slot graph.Slot, x graph.Value) {
-		w.isEventful[slot] = x.Record().Prev != 0 && x.Record().TID > w.Since
+		hasChanged := x.Record().Prev != 0 && x.Record().TID > w.Since
+		w.isEventful[slot] = hasChanged || w.round == 1 && x.MayHaveUnlisted()
 	}
 
 	if w.round == 1 {

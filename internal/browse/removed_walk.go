@@ -242,6 +242,7 @@ func (w *removalWalk) visitMembers(ctx context.Context, folder sighting, depth i
 	}
 
 	v := folder.view
+	w.answer.warnOfUnlisted(ctx, v, folder.Path, folder.OID, w.isZope)
 	for m, err := range v.Members(ctx, folder.OID, w.isZope) {
 		w.answer.problem(folder.Path, err)
 		if err == nil && v.Contains(ctx, folder.OID, m, w.isZope) && !folder.isBelow(m.OID) {

@@ -1,9 +1,12 @@
 package browse
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse/content"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
@@ -79,6 +82,17 @@ func (o *Object) readItem(ctx context.Context, f *timeline.File, found *graph.Fo
 	o.addBlobSizes(ctx, f, items)
 	o.Item = items[0]
 	return c
+}
+
+// warnOfUnlisted says if an item is a container of an unknown layout, and returns those notes.
+func (a *Answer) warnOfUnlisted(ctx context.Context, v graph.View, path string, oid filestorage.OID,
+	isZope bool) (notes []string) {
+	for _, u := range v.Unlisted(ctx, oid, isZope) {
+		note := u.Note(cmp.Or(path, fmt.Sprintf("oid %#x", uint64(oid))))
+		a.warn("%s", note)
+		notes = append(notes, note)
+	}
+	return notes
 }
 
 // warnOfOmissions names the attributes of an item of which not all parts were read. c may be nil.

@@ -118,6 +118,7 @@ type usage struct {
 	file    *timeline.File
 	m       *graph.Map
 	top     graph.Slot
+	isZope  bool
 	isBelow []bool // nil: all objects count
 	isBlob  []bool
 	named   []blob.ID // the blobs that the last scan has counted
@@ -160,6 +161,10 @@ func (u *usage) mark(ctx context.Context, f *timeline.File, found *graph.Found) 
 	o.Skipped = func(m *graph.Map, s graph.Slot) {
 		r, _ := m.LastState(m.OID(s)) // garbage need not be readable
 		u.classify(s, r)
+	}
+	u.isZope = found.IsZope
+	if u.By == ByPath {
+		u.warnOfUnlisted(ctx, found.View, found.Path, found.OID, found.IsZope)
 	}
 	if !isWhole {
 		o.Within = &found.Location

@@ -46,6 +46,7 @@ func (u *usage) byPath(ctx context.Context, top int) (err error) {
 			return err
 		}
 		u.Groups = append(u.Groups, spaces[i])
+		u.warnOfUnlisted(ctx, u.m.View, spaces[i].Name, u.m.OID(items[i]), u.isZope)
 	}
 	return nil
 }

@@ -45,6 +45,7 @@ func (w *Walk) collections(container Value) (all []Value, err error) {
 	if err == nil {
 		all, err = w.held(x, true)
 	}
+	all = append(all, x.dictsOfListed()...)
 	return append(all, x), err
 }
 

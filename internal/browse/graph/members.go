@@ -112,6 +112,27 @@ func (x Value) Listed() map[string]bool {
 	return listed
 }
 
+// dictsOfListed returns the dicts in which a folder keeps the members that it lists, if those are no attributes. A
+// workflow has its states so.
+func (x Value) dictsOfListed() (dicts []Value) {
+	for pair := range slices.Chunk(x.Items(), 2) {
+		dict, _ := pair[1].(*pickle.Object)
+		if dict == nil || dict.Class != "dict" || len(dict.Items) == 0 {
+			continue
+		}
+		_, refers := dict.Items[1].(pickle.Persistent)
+		name, isName := dict.Items[0].(string)
+		if !refers || !isName {
+			continue
+		}
+		_, isAttribute := x.Item(name)
+		if !isAttribute && x.Listed()[Text(name)] {
+			dicts = append(dicts, x.Part(dict))
+		}
+	}
+	return dicts
+}
+
 // members returns the members that one record lists, and the objects that list more. withAttributes takes public
 // attributes for members, as suits a database without Zope.
 func (x Value) members(withAttributes bool) (members []Member, more []filestorage.OID) {
@@ -138,6 +159,9 @@ func (x Value) members(withAttributes bool) (members []Member, more []filestorag
 	if _, isFile := x.Item("content_type"); x.IsFolder() {
 		listed := x.Listed()
 		add(x.Items(), func(name string) bool { return listed[name] })
+		for _, dict := range x.dictsOfListed() {
+			add(dict.Items(), func(name string) bool { return listed[name] })
+		}
 		names = []string{"_tree", hashedHolder}
 	} else if _, hasSize := x.Item("size"); isFile && hasSize { // its attribute "data" is its content
 		return nil, nil

@@ -68,9 +68,10 @@ type Path struct {
 	// Dangling is a missing object to which a name of the path has referred; nil: none has.
 	Dangling *filestorage.OID
 
-	depth   int // of Reached
-	nearest []nearName
-	listed  int // names that were compared
+	depth    int // of Reached
+	nearest  []nearName
+	listed   int        // names that were compared
+	unlisted []Unlisted // of Reached
 }
 
 type nearName struct {
@@ -155,6 +156,8 @@ func (p *Path) Hint() string {
 		return p.nearer.Hint()
 	case p.Class == MountPoint:
 		return fmt.Sprintf("; %s is a mount point, whose objects are in another database", p.Reached)
+	case p.unlisted != nil:
+		return "; " + p.unlisted[0].Note(p.Reached)
 	case len(names) == 0:
 		return fmt.Sprintf("; %s has no children", p.Reached)
 	}
@@ -247,6 +250,7 @@ func (p *Path) missed(ctx context.Context, v View, container Value, path string,
 	}
 	if depth > p.depth {
 		p.depth, p.Reached, p.Class, p.nearest, p.listed = depth, path, "", nil, 0
+		p.unlisted = v.unlistedOf(ctx, container)
 	}
 	if depth < p.depth || p.listed >= comparedNames {
 		return nil
