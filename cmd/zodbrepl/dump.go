@@ -29,6 +29,9 @@ becomes a directory of such files. dump knows Plone's and Zope's types; for
 any other it lists the fields, of which --field selects one. To put an object
 back into the site, use export.
 
+The extension of -o selects among the files of an item: page.html is its
+text, also of a page with blocks or with items in it. A note names the rest.
+
 It verifies the content with the hashes of the backups, and says so if they
 have none. It never replaces a file. Without --at it searches the chains and
 the targets for the last state of an item that was deleted.`,

@@ -3,7 +3,6 @@ package browse
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"path"
@@ -18,8 +17,6 @@ import (
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
-	"zodbrepl/internal/text/units"
 )
 
 // DumpOptions say what Dump writes, and where.
@@ -59,6 +56,9 @@ func Dump(ctx context.Context, r Request, o DumpOptions) (Dumped, error) {
 			return Dumped{}, err
 		}
 	}
+	if !isInto {
+		d.extension = filepath.Ext(d.Output)
+	}
 	s := newSearch(r, &d.Answer)
 	s.goesOn = true
 	s.notesNamesakes = true
@@ -93,18 +93,20 @@ func checkOutput(r Request, output string, isInto bool) error {
 
 type dump struct {
 	Dumped
-	options    DumpOptions
-	meter      meter
-	count      func(done, total int64)
-	visited    int64
-	unlisted   error // why the last blobs were not looked up
-	file       *timeline.File
-	view       graph.View
-	isZope     bool
-	downloaded string // the field in an address from a browser
-	out        *stagedOutput
-	seen       filestorage.Index
-	pending    []task // of blobs, which are looked up together
+	options        DumpOptions
+	meter          meter
+	count          func(done, total int64)
+	visited        int64
+	unlisted       error // why the last blobs were not looked up
+	file           *timeline.File
+	view           graph.View
+	isZope         bool
+	downloaded     string   // the field in an address from a browser
+	extension      string   // of the output, unless that is an existing directory
+	unknownLayouts []string // the first notes about those, for an error
+	out            *stagedOutput
+	seen           filestorage.Index
+	pending        []task // of blobs, which are looked up together
 }
 
 // task is a file to write.
@@ -112,7 +114,11 @@ type task struct {
 	content.File
 	path, dir, name, extension string
 	changed                    time.Time
+	isOptional                 bool // nobody has asked for this field
 }
+
+// isDropped reports whether a file that turns out to have a size is left out.
+func (t task) isDropped(size int64) bool { return t.isOptional && t.IsUnset(size) }
 
 func newTask(item Item, f content.File, isMain bool, dir string) task {
 	t := task{File: f, path: item.Path, dir: dir, name: item.Name, extension: f.Extension(),
@@ -158,6 +164,7 @@ func (d *dump) run(ctx context.Context, item Item, isInto bool) (err error) {
 		if err = d.folder(ctx, item, name, 0); err == nil {
 			err = cmp.Or(d.add(ctx, item, c, name), d.flush(ctx))
 		}
+		d.warnOfTexts(item.Path, c, d.Files == 0)
 		if err == nil && d.Files == 0 && (d.SkippedCount > 0 || d.IsPartial) {
 			err = cmp.Or(d.worst, d.noFile(c, "neither it nor an item below it has "+d.wanted()))
 		}
@@ -174,7 +181,27 @@ func (d *dump) readItem(ctx context.Context, item *Item) *content.Item {
 	if !item.IsTool { // that is named as skipped
 		d.warnOfOmissions(item.Path, c)
 	}
+	notes := d.warnOfUnlisted(ctx, d.view, item.Path, item.OID, d.isZope)
+	if len(d.unknownLayouts) < 5 {
+		d.unknownLayouts = append(d.unknownLayouts, notes...)
+	}
 	return c
+}
+
+// metadata are the texts about an item that most folders have.
+var metadata = []string{"description", "rights", "subject", "creators", "contributors"}
+
+// warnOfTexts names the texts of a folder that has no file. Any other item without a file is listed as skipped.
+func (d *dump) warnOfTexts(path string, c *content.Item, withMetadata bool) {
+	if d.options.Field != "" || c.IsTool || len(filledFiles(c.Files)) > 0 {
+		return
+	}
+	for _, name := range c.OtherTexts() {
+		if withMetadata || !slices.Contains(metadata, name) {
+			d.warn("%s: its text in the field %s is left out; dump it with --field", graph.Typable(path),
+				fault.Quote(name))
+		}
+	}
 }
 
 // warnOfMembers names the members of an item that does not become a directory.
@@ -182,77 +209,6 @@ func (d *dump) warnOfMembers(path string, c *content.Item) {
 	for _, name := range c.LinkedItems() {
 		d.warn("%s is left out: it is an item of its own; dump it by its path", graph.Typable(graph.Join(path, name)))
 	}
-}
-
-// choose returns the file that is meant. isFile is false for a directory.
-func (d *dump) choose(ctx context.Context, c *content.Item) (f content.File, isFile bool, err error) {
-	isFolder := d.Output != "" && d.isFolder(ctx, c)
-	if field := d.options.Field; field != "" {
-		if f, isFile = c.Field(field); !isFile && !isFolder {
-			err = cmp.Or(c.Unread, d.noFile(c, "it does not have "+d.wanted()))
-		}
-		return f, isFile, err
-	}
-	files := c.AllFiles()
-	if i := slices.IndexFunc(files, func(f content.File) bool { return f.Field == d.downloaded }); i >= 0 {
-		return files[i], true, nil
-	}
-	i := slices.IndexFunc(c.Files, func(f content.File) bool { return f.HasExtension(filepath.Ext(d.Output)) })
-	switch {
-	case i < 0 && isFolder:
-		return f, false, nil
-	case c.Unread != nil: // that part may be the file
-		return f, false, fault.New(nil, "%s", d.Name()).Because(c.Unread).Keeping("nothing was written")
-	case c.Files == nil && d.isFolder(ctx, c):
-		return f, false, fault.New(fault.Usage, "%s is a folder", d.Name()).Remedy("name a new directory with -o")
-	case len(files) == 0:
-		return f, false, d.noFile(c, "it does not have "+d.wanted())
-	case len(files) > 1 && !c.HasMainFile():
-		return f, false, d.noFile(c, "it has several files")
-	}
-	f = files[max(i, 0)]
-	for _, other := range files {
-		if other.Field != f.Field {
-			d.warn("it also has --field %s: %s", fault.Quote(other.Field), other)
-		}
-	}
-	return f, true, nil
-}
-
-// isFolder reports whether an item becomes a directory.
-func (d *dump) isFolder(ctx context.Context, c *content.Item) bool {
-	if c.IsContainer() || c.Files == nil {
-		for m := range d.view.Members(ctx, c.Record().OID, d.isZope) {
-			if !m.IsValue {
-				return true
-			}
-		}
-	}
-	return c.IsFolder() && c.Files == nil
-}
-
-func (d *dump) wanted() string {
-	if d.options.Field != "" {
-		return fmt.Sprintf("a file or a text in a field %q", d.options.Field)
-	}
-	return "a file or a text of a known type"
-}
-
-// noFile returns an error that lists the fields, the files first and then the longest strings.
-func (d *dump) noFile(c *content.Item, why string) error {
-	fields, next := slices.Collect(c.Fields), fault.Text("choose a field:")
-	others := fields[len(c.AllFiles()):]
-	slices.SortStableFunc(others, func(a, b content.File) int { return cmp.Compare(b.Size, a.Size) })
-	for _, f := range fields[:min(len(fields), 20)] {
-		if next = fault.Stepf("%s\n--field %s", next, fault.Text(plain.Line(fault.Quote(f.Field)))); f.Size >= 0 {
-			next = fault.Stepf("%s  (%s)", next, fault.Text(units.Bytes(f.Size)))
-		}
-	}
-	if fields == nil {
-		next = fault.Text("show prints the attributes of an item, and --field NAME selects one")
-	}
-	return fault.New(nil, "cannot dump %s (%s): %s", d.Name(), c.Class(), why).Keeping("nothing was written").
-		Remedy("%s", next)
 }
 
 // folder writes the members of an item into a directory. Its error is one of writing.
@@ -294,6 +250,7 @@ func (d *dump) member(ctx context.Context, item Item, dir string, depth int) err
 	case depth == maxDepth:
 		d.problem(item.Path, errTooDeep)
 	default:
+		d.warnOfTexts(item.Path, c, false)
 		inner, err := d.out.Mkdir(dir, item.Name)
 		if err == nil {
 			err = d.folder(ctx, item, inner, depth+1)

@@ -20,6 +20,7 @@ func (d *dump) add(ctx context.Context, item Item, c *content.Item, dir string) 
 	for i, f := range files {
 		isOnlyField := len(files) == 1 && (d.options.Field != "" || c.Listed == nil)
 		t := newTask(item, f, c.Unread == nil && (isOnlyField || i == 0 && c.HasMainFile()), dir)
+		t.isOptional = d.options.Field == ""
 		if f.IsBlob() {
 			d.pending = append(d.pending, t)
 		} else if err := d.writeOrNote(ctx, t, nil); err != nil {
@@ -98,7 +99,7 @@ func (d *dump) write(ctx context.Context, t task, blobs timeline.Blobs) (name st
 	})
 	if to.Err != nil {
 		return "", nil, d.out.Failed(to.Err)
-	} else if unread != nil {
+	} else if unread != nil || t.isDropped(to.N) {
 		return "", unread, d.out.Remove(name)
 	}
 	err = cmp.Or(f.Sync(), f.Close())
@@ -144,6 +145,9 @@ func (d *dump) fetch(ctx context.Context, t task, blobs timeline.Blobs, to *stre
 					Remedy("check its content"))
 				err = nil
 			}
+		}
+		if err == nil && t.isDropped(to.N) {
+			return source, nil
 		}
 		if err == nil {
 			if first != nil && !errors.Is(first, fs.ErrNotExist) {

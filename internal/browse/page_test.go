@@ -37,7 +37,8 @@ func plainBlock(text any) dict { return dict{"@type", "slate", "plaintext", text
 
 func TestBlocksAreShownAndDumpedHoweverTheyAreStored(t *testing.T) {
 	const block = `{"a":{"@type":"slate","plaintext":"Open at nine"}}`
-	const alone, ordered = `{"blocks":` + block + "}\n", `{"blocks":` + block + `,"blocks_layout":{"items":["a"]}}` + "\n"
+	const alone = `{"blocks":` + block + "}\n"
+	const ordered = `{"blocks":` + block + `,"blocks_layout":{"items":["a"]}}` + "\n"
 	blocks, layout := dict{"a", plainBlock("Open at nine")}, dict{"items", tuple{"a"}}
 	for name, test := range map[string]struct {
 		attributes dict

@@ -55,7 +55,8 @@ func TestABlockHasItsTextOnceAndWithoutSettings(t *testing.T) {
 		"a copy that has more": {`{"@type": "map", "who": "anna", "searchableText": "anna ben"}`, "anna|anna ben"},
 		"an upload": {`{"@type": "logo", "file": {"data": "QUJD", "encoding": "base64", "content-type": "image/png"},
 			"preview": "data:image/png;base64,QUJD"}`, "[logo]"},
-		"JSON in a string": {`{"@type": "box", "code": "{\"a\": 1}", "value": "[{\"type\": \"p\", \"note\": \"Hi\"}]"}`,
+		"JSON in a string": {`{"@type": "box", "code": "{\"a\": 1}",
+			"value": "[{\"type\": \"p\", \"note\": \"Hi\"}]"}`,
 			`[box]|{"a": 1}|Hi`},
 	} {
 		var block any

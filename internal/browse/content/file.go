@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,33 +26,27 @@ type File struct {
 		TID filestorage.TID
 	}
 
-	data   graph.Value // a string, or the reference to the first of a chain of them
-	isJSON bool        // data is any plain value
+	data    graph.Value // a string, or the reference to the first of a chain of them
+	isJSON  bool        // data is any plain value
+	class   string      // of the record that describes it
+	isTyped bool        // somebody has typed it
+	isScale bool        // it is a scaled copy of an image
+	// mayBeUnset: it is a field that has no file name. Archetypes stores one also if nobody has filled it in.
+	mayBeUnset bool
 }
+
+// IsUnset reports whether a file that turns out to have a size was neither written nor uploaded. An empty upload has
+// a name, or is an item of its own.
+func (f File) IsUnset(size int64) bool { return f.mayBeUnset && size == 0 }
+
+// IsTyped reports whether the file is a text that was typed, and no upload.
+func (f File) IsTyped() bool { return f.isTyped }
+
+// IsImage reports whether the media type is that of an image.
+func (f File) IsImage() bool { return strings.HasPrefix(f.MediaType, "image/") }
 
 // IsBlob reports whether the content is in a blob, and not in records.
 func (f File) IsBlob() bool { return f.Blob.TID != 0 }
-
-var extensions = map[string]string{"text/html": ".html", "text/plain": ".txt", "text/x-python": ".py",
-	"text/x-web-markdown": ".md", "text/xml": ".xml", "text/css": ".css", "application/json": ".json",
-	"application/pdf": ".pdf", "image/png": ".png", "image/jpeg": ".jpg", "image/gif": ".gif",
-	"image/svg+xml": ".svg", "image/webp": ".webp"}
-
-// Extension returns the end of a suitable file name, with its dot; "" if none is known.
-func (f File) Extension() string {
-	if ext := path.Ext(f.Name); len(ext) > 1 && len(ext) <= 8 {
-		return ext
-	}
-	mediaType, _, _ := strings.Cut(f.MediaType, ";")
-	return extensions[mediaType]
-}
-
-var synonyms = strings.NewReplacer(".jpeg", ".jpg", ".html", ".htm")
-
-// HasExtension reports whether the end of a file name suits the file.
-func (f File) HasExtension(ext string) bool {
-	return ext != "" && synonyms.Replace(strings.ToLower(ext)) == synonyms.Replace(strings.ToLower(f.Extension()))
-}
 
 // String returns the type, the size, and the name or the beginning of the file.
 func (f File) String() string {
@@ -94,6 +87,7 @@ func (it *Item) HasMainFile() bool {
 
 func (it *Item) readFiles() {
 	if f, ok := it.fileOf(it.Value, true); ok {
+		f.mayBeUnset = false
 		it.Files = []File{f}
 		return
 	}
@@ -101,6 +95,7 @@ func (it *Item) readFiles() {
 		if strings.HasPrefix(it.Class(), s.kind) || it.Text("portal_type") == s.kind {
 			if f, ok := it.Field(s.field); ok {
 				f.MediaType = cmp.Or(it.Text("content_type"), s.mediaType)
+				f.isTyped = true
 				it.Files = append(it.Files, f)
 			}
 		}
@@ -112,6 +107,7 @@ func (it *Item) readFiles() {
 	}
 	it.addPage()
 	it.addArchetypes()
+	it.setScalesAside()
 	rank := func(f File) uint { return uint(slices.Index(mainFields, f.Field)) } // -1 is the last
 	slices.SortStableFunc(it.Files, func(a, b File) int { return cmp.Compare(rank(a), rank(b)) })
 }
@@ -158,7 +154,7 @@ func (it *Item) addFile(field string, x graph.Value) {
 
 // fileOf recognizes a file. isState: the value is the whole state of its record.
 func (it *Item) fileOf(x graph.Value, isState bool) (f File, ok bool) {
-	f = File{Field: "data", Name: x.Text("filename"), Size: -1,
+	f = File{Field: "data", Name: x.Text("filename"), Size: -1, class: x.Class(),
 		MediaType: x.Text("contentType", "content_type", "_mimeType", "mimetype")}
 	isBlob := func(x graph.Value) bool {
 		if x.Class() == "ZODB.blob.Blob" {
@@ -176,6 +172,8 @@ func (it *Item) fileOf(x graph.Value, isState bool) (f File, ok bool) {
 		}
 		f.data, _ = it.follow(holder).Item("value")
 		f.Size, ok = f.data.Size()
+		f.isTyped = true
+		f.mayBeUnset = true
 		return f, ok
 	}
 	if _, isContent := x.Item("portal_type"); isContent && !strings.HasPrefix(x.Class(), "OFS.") {
@@ -205,39 +203,13 @@ func (it *Item) fileOf(x graph.Value, isState bool) (f File, ok bool) {
 			if f.IsBlob() {
 				f.data = graph.Value{} // it would keep the outline in memory
 			}
+			_, hasNameField := x.Item("filename")
+			f.isTyped = f.Field == "raw" && f.Name == ""
+			f.mayBeUnset = f.Name == "" && (f.isTyped || hasNameField)
 			return f, true
 		}
 	}
 	return f, false
-}
-
-// AllFiles returns Files, and then Listed.
-func (it *Item) AllFiles() []File { return slices.Concat(it.Files, it.Listed) }
-
-// Field returns one of Fields.
-func (it *Item) Field(name string) (f File, ok bool) {
-	for f := range it.Fields {
-		if f.Field == name {
-			return f, true
-		}
-	}
-	return f, false
-}
-
-// Fields iterates over the files, and then over the other attributes that are strings.
-func (it *Item) Fields(yield func(File) bool) {
-	for _, f := range it.AllFiles() {
-		if !yield(f) {
-			return
-		}
-	}
-	for _, a := range it.Attributes {
-		size, ok := a.Size()
-		if ok && !slices.ContainsFunc(it.Files, func(f File) bool { return f.Field == a.Name }) &&
-			!yield(File{Field: a.Name, Size: size, data: a.Value}) {
-			return
-		}
-	}
 }
 
 // Write writes a file that is not a blob. Text is UTF-8, as in the record.

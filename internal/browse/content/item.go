@@ -27,12 +27,14 @@ type Item struct {
 	Omissions []Omission
 	IsTool    bool // an object of Zope that has no file, and is no content of Plone
 
-	isZope      bool
-	walk        *graph.Walk
-	parts       *graph.Parts
-	used        map[filestorage.OID]filestorage.TID // the last change of each object of a file
-	lastOfFiles filestorage.Record                  // the newest of those
-	annotated   filestorage.Record                  // the newest that lists annotations
+	isZope             bool
+	walk               *graph.Walk
+	parts              *graph.Parts
+	spare              []File                              // scales and unset entries; see Field
+	hasMoreAnnotations bool                                // it may have more than are attributes
+	used               map[filestorage.OID]filestorage.TID // the last change of each object of a file
+	lastOfFiles        filestorage.Record                  // the newest of those
+	annotated          filestorage.Record                  // the newest that lists annotations
 }
 
 // Attribute is also an entry of a mapping or a BTree, or an annotation.

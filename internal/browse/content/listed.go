@@ -20,14 +20,16 @@ func (it *Item) ReadListed() {
 	it.Unread = nil
 
 	for _, a := range it.Attributes {
-		isFile := func(f File) bool { return a.Name == f.Field || a.Name == annotation(archetypesField+f.Field) }
-		if a.Name == annotations || slices.Contains(incidental, a.Name) || slices.Contains(bookkeeping, a.Name) ||
-			slices.ContainsFunc(it.Files, isFile) {
+		if !it.mayListFiles(a) {
 			continue
 		}
 		for i, f := range it.filesIn(a) {
 			f.Field = fmt.Sprintf("%s.%d", a.Name, i+1)
-			it.Listed = append(it.Listed, f)
+			if f.isScale || f.IsUnset(f.Size) || holdsScales(a.Name) {
+				it.spare = append(it.spare, f)
+			} else {
+				it.Listed = append(it.Listed, f)
+			}
 		}
 		if it.Unread != nil {
 			it.omit(a.Name, it.Unread)
@@ -36,11 +38,26 @@ func (it *Item) ReadListed() {
 	}
 }
 
+// mayListFiles reports whether ReadListed looks into an attribute.
+func (it *Item) mayListFiles(a Attribute) bool {
+	if a.Name == annotations {
+		return it.hasMoreAnnotations
+	}
+	if a.Name == ploneScales || slices.Contains(locksAndComments, a.Name) || slices.Contains(bookkeeping, a.Name) {
+		return false
+	}
+	isFile := func(f File) bool { return a.Name == f.Field || a.Name == annotation(archetypesField+f.Field) }
+	return !slices.ContainsFunc(it.Files, isFile) && !slices.ContainsFunc(it.spare, isFile)
+}
+
 // filesIn returns the files in the value of an attribute, and then those in its parts.
 func (it *Item) filesIn(a Attribute) (files []File) {
 	hasFile := map[filestorage.OID]bool{} // for each blob
+	var scales scaleSet
 	add := func(x graph.Value, isState bool) bool {
+		scales.note(x)
 		f, ok := it.fileOf(x, isState)
+		f.isScale = scales.has(x, isState)
 		if ok && (!f.IsBlob() || !hasFile[f.Blob.OID]) {
 			files, hasFile[f.Blob.OID] = append(files, f), true
 		}
@@ -56,6 +73,10 @@ func (it *Item) filesIn(a Attribute) (files []File) {
 	search(a.Value)
 	for _, s := range a.shares {
 		for _, oid := range s.OIDs {
+			_, isOfField := it.used[oid]
+			if isOfField && a.Name == annotations { // Archetypes keeps fields there
+				continue
+			}
 			x, err := it.walk.Aside().Object(oid)
 			if err != nil {
 				it.omit(a.Name, err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"html"
 	"slices"
 	"strings"
 
@@ -64,7 +65,7 @@ func (it *Item) hasBlocks(blocks graph.Value, hasLayout bool) bool {
 
 // jsonFile returns a plain value as a file of JSON. A string is JSON already.
 func jsonFile(field string, x graph.Value) File {
-	f := File{Field: field, MediaType: jsonType, Size: -1, data: x, isJSON: true}
+	f := File{Field: field, MediaType: jsonType, Size: -1, data: x, isJSON: true, isTyped: true}
 	size, isString := x.Size()
 	if isString {
 		f.Size = size
@@ -75,7 +76,8 @@ func jsonFile(field string, x graph.Value) File {
 
 // IsPage reports whether the item is a page of Volto.
 func (it *Item) IsPage() bool {
-	return slices.ContainsFunc(it.Files, func(f File) bool { return f.Field == blocksField && f.MediaType == jsonType })
+	isBlocks := func(f File) bool { return f.Field == blocksField && f.MediaType == jsonType }
+	return slices.ContainsFunc(it.Files, isBlocks)
 }
 
 // PageText returns the paragraphs of a page of Volto in the order of the page, nil for any other item. A block without
@@ -100,6 +102,21 @@ func (it *Item) PageText() ([]string, error) {
 		return p.paragraphs, fmt.Errorf("some text of the page is left out: %w", err)
 	}
 	return p.paragraphs, nil
+}
+
+// PageAsHTML returns the text of a page as a document of HTML. With an error, that has what could be read.
+func (it *Item) PageAsHTML() (File, error) {
+	paragraphs, err := it.PageText()
+	var text strings.Builder
+	text.WriteString("<!DOCTYPE html>\n<meta charset=\"utf-8\">\n")
+	fmt.Fprintf(&text, "<title>%s</title>\n", html.EscapeString(it.Title()))
+	for _, paragraph := range paragraphs {
+		fmt.Fprintf(&text, "<p>%s</p>\n", strings.ReplaceAll(html.EscapeString(paragraph), "\n", "<br>\n"))
+	}
+
+	f := File{Field: blocksField, MediaType: "text/html", Size: int64(text.Len()), data: it.Part(text.String()),
+		isTyped: true}
+	return f, err
 }
 
 // decode returns as much as possible of an attribute that is a dict, or a string of JSON.

@@ -3,6 +3,7 @@ package content
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -36,9 +37,14 @@ const annotations = "__annotations__"
 
 func annotation(key string) string { return annotations + "[" + key + "]" }
 
-// incidental are the attributes that people write without editing: when they open a form, view an image, or comment.
-var incidental = []string{"_dav_writelocks", annotation("plone.locking"), annotation("plone.scale"),
+var locksAndComments = []string{"_dav_writelocks", annotation("plone.locking"),
 	annotation("plone.app.discussion:conversation")}
+
+// isIncidental reports whether people write an attribute without editing: when they open a form, view an image, or
+// comment.
+func isIncidental(name string) bool {
+	return slices.Contains(locksAndComments, name) || holdsScales(name)
+}
 
 // maxAnnotations is how many annotations become attributes. The others are parts of their holder.
 const maxAnnotations = 100
@@ -59,6 +65,7 @@ func (it *Item) addAnnotations() {
 		err = w.Entries(all, nil, func(key any, v graph.Value) bool {
 			it.Attributes = append(it.Attributes, Attribute{Name: annotation(nameOf(v.Part(key))), Value: v})
 			count++
+			it.hasMoreAnnotations = count == maxAnnotations
 			return count < maxAnnotations
 		})
 	}
@@ -126,14 +133,14 @@ func (o Omission) String() string {
 // LastRecords returns the newest record that only an edit writes, and those that a visitor may have written too: the
 // item's own, and that of its annotations. The position of a record is 0 if there is none.
 func (it *Item) LastRecords() (edited filestorage.Record, shared []filestorage.Record) {
-	if !slices.ContainsFunc(it.Attributes, func(a Attribute) bool { return slices.Contains(incidental, a.Name) }) {
+	if !slices.ContainsFunc(it.Attributes, func(a Attribute) bool { return isIncidental(a.Name) }) {
 		return it.walk.LastRecord(), nil
 	}
 
 	edited = it.lastOfFiles
 	for _, a := range it.Attributes {
 		for _, s := range a.shares {
-			if s.Newest.Pos > edited.Pos && a.Name != annotations && !slices.Contains(incidental, a.Name) {
+			if s.Newest.Pos > edited.Pos && a.Name != annotations && !isIncidental(a.Name) {
 				edited = s.Newest
 			}
 		}
@@ -165,7 +172,7 @@ func (it *Item) Digests() map[string]uint64 {
 
 // IsVisit reports whether a revision that has changed some attributes was no edit.
 func IsVisit(changed []string) bool {
-	isEdited := func(name string) bool { return name != annotations && !slices.Contains(incidental, name) }
+	isEdited := func(name string) bool { return name != annotations && !isIncidental(name) }
 	return len(changed) > 0 && !slices.ContainsFunc(changed, isEdited)
 }
 
@@ -173,9 +180,7 @@ func IsVisit(changed []string) bool {
 func (it *Item) DigestsWithoutVisits() map[string]uint64 {
 	digests := it.Digests()
 	delete(digests, annotations)
-	for _, name := range incidental {
-		delete(digests, name)
-	}
+	maps.DeleteFunc(digests, func(name string, _ uint64) bool { return isIncidental(name) })
 	return digests
 }
 

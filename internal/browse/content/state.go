@@ -97,12 +97,10 @@ func (r *stateReader) add(a Attribute, digest uint64) {
 // too, but people write them.
 func summaryOf(name string) string {
 	switch {
-	case !slices.Contains(incidental, name):
-		return ""
-	case strings.Contains(name, "lock"):
-		return "a lock"
-	case strings.Contains(name, "scale"):
+	case holdsScales(name):
 		return "image scales"
+	case isIncidental(name) && strings.Contains(name, "lock"):
+		return "a lock"
 	}
 	return ""
 }

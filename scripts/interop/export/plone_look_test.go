@@ -75,6 +75,9 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	assert.JSONEq(t, `{"blocks": {"a": {"plaintext": "`+strings.Repeat("ü", 2000)+
 		`"}}, "blocks_layout": {"items": ["a"]}}`,
 		string(files["types/volto.json"]))
+	assert.Contains(t, string(files["types/plate.json"]), "Written in Plate")
+	assert.Equal(t, []string{"Written in Plate"},
+		ask[browse.Object](t, "show", "/Plone/types/plate", config).Paragraphs)
 	testkit.RequireSame(t, []byte(served["news/year-3/n.bin"]),
 		run(t, binary, "dump", "/Plone/news/year-3/n.bin", "-o", "-", config))
 	assert.Contains(t, ask[browse.Object](t, "show", page, config).Attributes,

@@ -59,6 +59,8 @@ def extend(site):
     create(types, "File", file=NamedFile(noise.randbytes(17 << 20), filename="chunks.bin"))
     create(types, "Link", title="Link", remoteUrl="https://example.com")
     create(types, "Document", title="Volto", blocks={"a": {"plaintext": "ü" * 2000}}, blocks_layout={"items": ["a"]})
+    plate = [{"type": "p", "children": [{"text": "Written in Plate"}]}]
+    create(types, "Document", title="Plate", blocks={"__somersault__": {"@type": "__somersault__", "value": plate}})
     text = RichTextValue("<p>A story</p>", "text/html", "text/x-html-safe")
     create(types, "News Item", title="Story", text=text, image=NamedBlobImage(picture, filename="lead.png"))
     transaction.commit()

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"html"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -123,6 +124,41 @@ func TestTheWalkFromAnItemFindsThePartsThatDuCounts(t *testing.T) {
 		}
 		slices.Sort(walked)
 		assert.ElementsMatch(t, ofMap[m.Slot(found.OID)], slices.Compact(walked), path)
+	}
+}
+
+func TestNoContainerOfPloneHasAnUnknownLayout(t *testing.T) {
+	testkit.Long(t, "it needs Plone")
+	t.Parallel()
+	data, out := "--data="+built.PloneSite(t, root)+"/Data.fs", t.TempDir()
+	assert.Empty(t, ask[browse.Dumped](t, "dump", "/", "-o", out+"/all", data).Warnings)
+	assert.Empty(t, ask[browse.Usage](t, "du", "--top=10000", data).Warnings)
+	assert.Empty(t, ask[browse.Listing](t, "ls", "/", "--deleted", data).Warnings)
+	for name, file := range filesOf(t, out) {
+		assert.NotEmpty(t, file, name)
+	}
+
+	var states []string
+	for _, item := range ask[browse.Listing](t, "ls", "/Plone/portal_workflow/simple_publication_workflow/states",
+		data).Items {
+		states = append(states, ask[browse.Object](t, "show", item.Path, data).Item.Name)
+	}
+	assert.Equal(t, []string{"pending", "private", "published"}, states)
+}
+
+func TestAPageOfVoltoWithItemsInItIsDumpedAsAFileOfHTML(t *testing.T) {
+	testkit.Long(t, "it needs Plone")
+	t.Parallel()
+	site, out := built.PloneSite(t, root), t.TempDir()
+	section := answersOf(t, site)[0]
+	require.NotEmpty(t, section.Members)
+	require.NotEmpty(t, section.Paragraphs)
+
+	dumped := ask[browse.Dumped](t, "dump", section.Path, "-o", out+"/page.html", "--data="+site+"/Data.fs")
+	assert.Contains(t, fmt.Sprint(dumped.Warnings), "it also has items in it")
+	text := html.UnescapeString(string(filesOf(t, out)["page.html"]))
+	for _, paragraph := range section.Paragraphs {
+		assert.Contains(t, text, "<p>"+paragraph+"</p>")
 	}
 }
 
