@@ -103,10 +103,10 @@ func TestBlocksThatAreLeftOutMakeThePageIncomplete(t *testing.T) {
 	}
 }
 
-func TestALongDescriptionIsShownWhole(t *testing.T) {
+func TestALongDescriptionIsShownWholeAndOnce(t *testing.T) {
 	s, long := newSite(t), strings.Repeat("word ", 1000)
 	s.commit("", item(page, "portal_type", "Document", "description", long,
-		"blocks", dict{"a", dict{"@type", "description"}}))
+		"blocks", dict{"a", dict{"@type", "description"}, "b", dict{"@type", "description"}}))
 	o, err := Show(t.Context(), s.ask("/Plone/news/page"))
 	require.NoError(t, err)
 	require.Equal(t, []string{long}, o.Paragraphs)

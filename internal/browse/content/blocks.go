@@ -14,9 +14,9 @@ type pageText struct {
 	paragraphs []string
 	// running counts the paragraphs that an editor for rich text has written, and the nested blocks.
 	running int
-	// field returns an attribute of the item. It is called once for each name.
-	field  func(name string) string
-	fields map[string]string
+	// field returns an attribute of the item, and shown has those that a block has asked for.
+	field func(name string) string
+	shown []string
 }
 
 // unlistedMark precedes a block that the layout does not list. Volto does not show it, but somebody has written it.
@@ -84,13 +84,12 @@ func (p *pageText) block(value any) {
 	p.running = running + len(p.paragraphs) - begin
 }
 
-// addField adds an attribute of the item, which a block shows.
+// addField adds an attribute of the item, which a block shows. To repeat it could make the text huge.
 func (p *pageText) addField(name string) {
-	_, isKnown := p.fields[name]
-	if !isKnown {
-		p.fields[name] = p.field(name)
+	if !slices.Contains(p.shown, name) {
+		p.shown = append(p.shown, name)
+		p.add(p.field(name))
 	}
-	p.add(p.fields[name])
 }
 
 // label puts the type and the captions of a block before its paragraphs, which begin at an index.

@@ -90,7 +90,7 @@ func (it *Item) PageText() ([]string, error) {
 	blocks, errOfBlocks := it.decode(blocksField)
 	layout, errOfLayout := it.decode(layoutField)
 	var errOfField error
-	p := pageText{fields: map[string]string{}, field: func(name string) string {
+	p := pageText{field: func(name string) string {
 		text, err := it.wholeField(name)
 		errOfField = cmp.Or(errOfField, err)
 		return text
