@@ -170,7 +170,7 @@ func (d *dump) noFile(c *content.Item, why string) error {
 	if fields == nil {
 		next = fault.Text("show prints the attributes of an item, and --field NAME selects one")
 	}
-	why = strings.Join(append([]string{why}, d.unknownLayouts...), "\n")
+	why = strings.Join(append([]string{why}, d.unknownLayouts...), "; ")
 	return fault.New(nil, "cannot dump %s (%s): %s", d.Name(), c.Class(), why).Keeping("nothing was written").
 		Remedy("%s", next)
 }
