@@ -74,15 +74,30 @@ func (l lostWork) addCommands() {
 	}
 }
 
-func commandsFor(it browse.ChangedItem) (all []fault.Command) {
+// selecting returns the options that select the last state of an item.
+func selecting(it browse.ChangedItem) []any {
 	which := []any{"--oid", fmt.Sprintf("%#x", uint64(it.OID))}
 	if it.HadPath {
 		which = []any{"--path", graph.Typable(it.Path)}
 	}
-	if it.Kind == browse.Deleted {
-		which = append(which, "--at", "before:"+it.LastChange.TID.String())
-	}
 
+	switch {
+	case it.Kind != browse.Deleted:
+		return which
+	case it.LastChange == nil:
+		return append(which, "--at", it.LastTID.String())
+	}
+	return append(which, "--at", "before:"+it.LastChange.TID.String())
+}
+
+// exportOf returns the command that exports the last state of an item.
+func exportOf(it browse.ChangedItem) fault.Command {
+	output := browse.SafeFileName(it.Name, fmt.Sprintf("-%x.zexp", uint64(it.OID)))
+	return fault.Run("export", selecting(it)...).With("--cut-parents", "-o", output)
+}
+
+func commandsFor(it browse.ChangedItem) (all []fault.Command) {
+	which := selecting(it)
 	for _, f := range it.Files {
 		dump := fault.Run("dump", which...)
 		if len(it.Files) > 1 || it.HasMembers {
@@ -94,8 +109,7 @@ func commandsFor(it browse.ChangedItem) (all []fault.Command) {
 	if it.Kind != browse.Created && (it.HasMembers || it.IsTool) || it.Path == "/" {
 		return append(all, fault.Run("show", which...))
 	}
-	output := browse.SafeFileName(it.Name, fmt.Sprintf("-%x.zexp", uint64(it.OID)))
-	return append(all, fault.Run("export", which...).With("--cut-parents", "-o", output))
+	return append(all, exportOf(it))
 }
 
 // print prints at most limit items, and how to get those that are missing.
@@ -122,24 +136,40 @@ func (l lostWork) printItems(w io.Writer, limit int) {
 	}
 	plain.Fprintf(w, "%s transactions changed %s (not counting comments, portlets and most settings)\n", which,
 		fault.Count(len(items), "item"))
-	for _, it := range items[:min(len(items), limit)] {
-		plain.Fprintf(w, "%s (%s)\n  %s\n", graph.Typable(it.Path), typeAndTitle(it.Item), itemChangeText(it))
-		for _, command := range it.Commands {
-			plain.Fprintf(w, "  %s\n", command)
-		}
-	}
+	printChangedItems(w, items[:min(len(items), limit)], render.NewUsers(l.Logins, false))
 	if more := len(items) - limit; more > 0 {
 		plain.Fprintf(w, "and %s\n", fault.Count(more, "more item"))
 	}
 }
 
-func itemChangeText(it browse.ChangedItem) string {
+func printChangedItems(w io.Writer, items []browse.ChangedItem, users render.Users) {
+	for _, it := range items {
+		plain.Fprintf(w, "%s (%s)\n  %s\n", graph.Typable(it.Path), typeAndTitle(it.Item), itemChangeText(it, users))
+		for _, command := range it.Commands {
+			plain.Fprintf(w, "  %s\n", command)
+		}
+	}
+}
+
+func itemChangeText(it browse.ChangedItem, users render.Users) string {
+	if it.Kind == browse.Deleted && it.LastChange == nil {
+		return fmt.Sprintf("deleted after %s; it is not known when or by whom", ui.LocalTIDTime(it.LastTID))
+	}
+
 	text := it.Kind
+	if it.Kind == browse.Unknown {
+		text = "perhaps created or changed"
+	}
 	if it.FormerPath != "" {
 		text += " from " + graph.Typable(it.FormerPath)
 	}
-	if it.Users != nil {
-		text += " by " + strings.Join(it.Users, ", ")
+
+	var names []string
+	for _, user := range it.Users {
+		names = append(names, users.Text(user))
+	}
+	if names != nil {
+		text += " by " + strings.Join(names, ", ")
 	}
 	if it.LastChange != nil {
 		text += ", " + ui.LocalTime(it.LastChange.Time)

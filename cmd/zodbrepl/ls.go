@@ -26,6 +26,11 @@ func lsCommand() *app.Command {
 files, and who changed them last. For the backups themselves, use list.
 At a terminal, the content of a site comes before its tools.
 
+--since lists the items that were created, changed, moved or deleted after a
+moment and up to --at, with their users. PATH selects those that are or were
+below it. Comments, portlets, catalogs and most settings do not count. For
+the time before the last pack, it reads the earlier chains of all copies.
+
 --deleted lists what was removed anywhere below the folder, the last first,
 each with the command that exports it. It reads the earlier chains of all
 copies for the time before the last pack; --since ends that search.
@@ -34,8 +39,6 @@ For a file that rejoin has saved, and without PATH, ls also lists the items
 that the lost transactions changed, with the commands that get them out.`,
 		Example: "zodbrepl ls /Plone/news --at 'last tuesday' -r /var/backups/zodb",
 		Usual:   "repository data at deleted since",
-		Unused: []app.Unused{{Options: "since", Why: "requires --deleted",
-			When: func(v *app.Values) bool { return !v.IsOn("deleted") }}},
 		Options: func() app.Options { return &lsOptions{} },
 		Run:     app.Each(runLs),
 	})
@@ -48,12 +51,15 @@ type lsOptions struct {
 
 func (o *lsOptions) Flags() []cli.Flag {
 	return o.objectFlags(app.BoolFlag(&o.deleted, "deleted", "list what was removed below the folder"),
-		o.sinceFlag("with --deleted, list only what was removed"))
+		o.sinceFlag("list what was changed, or with --deleted what was removed,"))
 }
 
 func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	if o.deleted {
 		return listDeleted(ctx, &o.objectOptions, out)
+	}
+	if o.since != "" {
+		return listChanges(ctx, &o.objectOptions, out)
 	}
 
 	var l browse.Listing

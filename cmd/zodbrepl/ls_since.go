@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"io"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/browse"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/moment"
+	"zodbrepl/internal/text/plain"
+)
+
+// listChanges is ls --since without --deleted.
+func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
+	p := newRowPrinter(out, o.NewProgress(out))
+	printRows := func(l *browse.Listing, rows []browse.ChangedItem) error {
+		isFirst := !p.hasBegun
+		return p.print(&l.Answer, func(w io.Writer, users render.Users) {
+			if isFirst {
+				printPeriod(w, l)
+			}
+			o.addChangeCommands(l, rows)
+			printChangedItems(w, rows, users)
+		})
+	}
+
+	var l browse.Listing
+	o.HasOneAttempt = true // rows may have been printed
+	err := o.look(ctx, p.progress, true, func(r browse.Request) error {
+		err := o.refuseFuture(r)
+		if err == nil {
+			l, err = browse.Changes(ctx, r, printRows)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	if out.JSON {
+		o.addChangeCommands(&l, l.Changed)
+	}
+	count := fault.Count(len(l.Changed), "item")
+	return p.end(l, &l.Answer, count+" changed (not counting comments, portlets, catalogs and most settings)")
+}
+
+// refuseFuture returns an error if --since is a time that has not come yet. A tid may be from a clock that is ahead.
+func (o *objectOptions) refuseFuture(r browse.Request) error {
+	now, err := app.HostNow()
+	if err != nil {
+		return err
+	}
+	_, notTID := moment.ParseTID(o.since)
+	if notTID == nil || !r.Since.Time().After(now) {
+		return nil
+	}
+	return fault.New(fault.Usage, "%s: --since %q is in the future: it is now %s", o.Command, o.since,
+		ui.LocalTime(now)).Remedy("give an earlier time; check its date and its time zone")
+}
+
+func printPeriod(w io.Writer, l *browse.Listing) {
+	begin := l.After + 1 // for a time, After is the last tid before it
+	plain.Fprintf(w, "changes from %s up to that state:\n", ui.LocalTIDTime(begin))
+}
+
+// addChangeCommands gives each row one command: it gets a deleted item back, or shows an item or its changes.
+func (o *objectOptions) addChangeCommands(l *browse.Listing, rows []browse.ChangedItem) {
+	advisor := o.Advisor()
+	for i, it := range rows {
+		if it.Kind == browse.Deleted {
+			rows[i].Commands = []string{o.suggest(advisor, exportOf(it), it.From)}
+			continue
+		}
+
+		show := fault.Run("show", selecting(it)...)
+		if it.Kind == browse.Changed || it.Kind == browse.Unknown || it.Changed != nil {
+			show = show.With("--history", "--diff", "--since", l.After.String())
+		}
+		if o.at != "" {
+			show = show.With("--at", l.LastTID.String())
+		}
+		rows[i].Commands = []string{o.suggestWithChains(advisor, show, l.Origin)}
+	}
+}
+
+// suggestWithChains is suggest for a command that may need the backups of the live Data.fs too.
+func (o *objectOptions) suggestWithChains(a app.Advisor, c fault.Command, from browse.Origin) string {
+	if from.Data != "" && o.Data == "" {
+		return a.Complete(c).String()
+	}
+	return o.suggest(a, c, from)
+}
