@@ -1,10 +1,12 @@
 """The rows about looking inside a database, against Python, export and ZODB's analyze."""
 
+import json
 import os
 import shutil
 
+import packsite
 import realsite
-from measure import MEMORY_GOAL, Contender, Goal, Table, in_turns, timed
+from measure import MEMORY_GOAL, Contender, Failed, Goal, Table, in_turns, timed
 
 OPEN = """import json, os, sys, ZODB
 db = ZODB.DB(sys.argv[1], read_only=True)
@@ -60,4 +62,22 @@ def table(tools: realsite.Tools, table: Table, size: int, runs: int) -> None:
     for ours, (args, times, object_bytes) in zip(commands, WHOLE, strict=True):
         table.row(" ".join(args).removesuffix(" " + PAGE) + "; analyze", ours, analyze, Goal.times(times),
                   memory_goal=MEMORY_GOAL + objects * object_bytes / 2**20)
+    since_row(tools, table, data, analyze, objects, runs)
     shutil.rmtree(tools.work)
+
+
+def since_row(tools: realsite.Tools, table: Table, data: str, analyze: Contender, objects: int, runs: int) -> None:
+    """Adds the edits of a day to the Data.fs, without their blobs. analyze was measured without them."""
+    mib = packsite.CHANGE * os.path.getsize(data) / 2**20
+    before = tools.plone("day", tools.site, data, str(mib), FOLDER).strip()
+    command = [tools.zodbrepl, "ls", "--since", before, "-f", data]
+
+    items = json.loads(timed([*command, "--json"], tools.scratch())[3])["changed_items"]
+    missing = {"created", "changed", "deleted"} - {item["change_kind"] for item in items}
+    if missing:
+        raise Failed(f"ls --since has found no item that the day has {' or '.join(sorted(missing))}")
+
+    ours = Contender(command)
+    in_turns(runs, [ours], tools.scratch())
+    table.row("ls --since, a day; analyze", ours, analyze, Goal.times(10),
+              memory_goal=MEMORY_GOAL + objects * 40 / 2**20)

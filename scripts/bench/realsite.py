@@ -12,6 +12,9 @@ class Tools(start.Tools, Protocol):
     plone_python: str
     limit: str
 
+    @property
+    def site(self) -> str: ...
+
     def plone(self, *arguments: str) -> str: ...
 
     def edit(self, path: str, mib: float) -> None: ...

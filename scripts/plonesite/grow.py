@@ -3,6 +3,7 @@
     grow.py new SITE FILE MIB [BLOBS]   a packed Data.fs of at least MIB MiB, and its blobs as hard links or copies
     grow.py more SITE FILE MIB          commits the editors' transactions again, for at least MIB MiB, without blobs
     grow.py delete FILE FOLDER NAME     takes an item out of a folder of Plone, and prints the tid before that
+    grow.py day SITE FILE MIB FOLDER    does what more does, adds pages to a folder, and prints the tid before that
 
 SITE is the directory that site.sh prints. In a new file, /Plone and /Volto are the real sites, and /copy1, /copy2 and
 so on are Zope's root folder again. The copies repeat each other, so the file says nothing about compression with a
@@ -13,6 +14,7 @@ import os
 import shutil
 import sys
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -26,6 +28,7 @@ from ZODB.utils import newTid, p64, u64
 
 OID_OPCODE = b"C\x08"  # bytes of length 8
 LAYOUT = BushyLayout()
+PAGES_OF_A_DAY = 50
 
 
 @dataclass
@@ -129,15 +132,37 @@ def more(site: str, file: str, mib: str) -> None:
     storage.close()
 
 
+def folder_at(connection: Any, path: str) -> Any:
+    folder = connection.root()["Application"]
+    for step in path.strip("/").split("/"):
+        folder = folder._getOb(step)
+    return folder
+
+
 def delete(file: str, folder_path: str, name: str) -> None:
     db = ZODB.DB(file)
     print(db.lastTransaction().hex())
     with db.transaction() as connection:
-        folder = connection.root()["Application"]
-        for step in folder_path.strip("/").split("/"):
-            folder = folder._getOb(step)
+        folder = folder_at(connection, folder_path)
         del folder._tree[name]
         folder._count.change(-1)
+    db.close()
+
+
+def day(site: str, file: str, mib: str, folder_path: str) -> None:
+    """The transactions of more change and delete items, but create none: the file has all their oids already."""
+    with closing(FileStorage(file, read_only=True)) as storage:
+        print(storage.lastTransaction().hex())
+    more(site, file, mib)
+
+    db = ZODB.DB(file)
+    for n in range(PAGES_OF_A_DAY):
+        with db.transaction() as connection:
+            folder = folder_at(connection, folder_path)
+            page = type(folder.aq_base)(f"new-{n}")
+            page.portal_type = "Document"
+            folder._tree[page.id] = page
+            folder._count.change(1)
     db.close()
 
 
@@ -148,5 +173,7 @@ if __name__ == "__main__":
         new(*arguments)
     elif action == "more":
         more(*arguments)
+    elif action == "day":
+        day(*arguments)
     else:
         delete(*arguments)
