@@ -120,6 +120,7 @@ func TestAChangeOfAnyPartIsFound(t *testing.T) {
 		return object(bucket, "BTrees.OOBTree\nOOBucket", tuple{tuple{key, value}})
 	}
 	blob := object(part, "ZODB.blob\nBlob", nil)
+	text := func(words string) fixtures.Record { return item(field, "raw", words, "size", 1, "mimetype", "text/html") }
 	holding := func(id oid) fixtures.Record { return item(id, "portal_type", "Document", "rows", field) }
 
 	for name, c := range map[string]struct {
@@ -130,6 +131,9 @@ func TestAChangeOfAnyPartIsFound(t *testing.T) {
 		"a blob of Archetypes": {[]fixtures.Record{annotated, tree, item(field, "blob", part), blob,
 			having("Archetypes.storage.AnnotationStorage-file", field)}, blob,
 			[]string{"changed /Plone/news/page [editor] [file]"}},
+		"a text of Archetypes": {[]fixtures.Record{annotated, tree, text("a"),
+			having("Archetypes.storage.AnnotationStorage-text", field)}, text("b"),
+			[]string{"changed /Plone/news/page [editor] [__annotations__[Archetypes.storage.AnnotationStorage-text]]"}},
 		"a plain annotation": {[]fixtures.Record{annotated, tree, having("a", 1)}, having("a", 2),
 			[]string{"changed /Plone/news/page [editor] [__annotations__[a]]"}},
 		"no portlet": {[]fixtures.Record{annotated, tree, having("plone.portlets.contextassignments", field),
@@ -149,6 +153,19 @@ func TestAChangeOfAnyPartIsFound(t *testing.T) {
 			require.Equal(t, c.want, changeLines(s.changes("", after, onlyFile).Changed))
 		})
 	}
+}
+
+func TestChangesInAContainerOfAnUnknownLayoutGetANote(t *testing.T) {
+	s := newSite(t)
+	inner := func(title string) fixtures.Record {
+		return item(free+2, "portal_type", "Document", "id", "inner", "title", title, "__parent__", page)
+	}
+	after := s.commit("creator", item(page, "portal_type", "Shelf", "_shelf", free), inner("First"),
+		object(free, "BTrees.OOBTree\nOOBTree", tuple{tuple{free + 1}, free + 1}),
+		object(free+1, "BTrees.OOBTree\nOOBucket", tuple{tuple{"inner", free + 2}}))
+	s.commit("editor", inner("Second"))
+
+	require.Regexp(t, "/Plone/news/page has an unknown layout.* _shelf", s.changes("", after, onlyFile).Warnings)
 }
 
 func TestOnlyTheItemsNearAChangeAreVisited(t *testing.T) {

@@ -197,6 +197,9 @@ func (s *workSearch) visit(ctx context.Context, it *workItem, depth int) error {
 		return ctx.Err()
 	}
 	s.fails(ctx, it, c.Unread)
+	if it.isBelow && c.MayHaveUnlisted() {
+		s.answer.warnOfUnlisted(ctx, s.end, it.path(), it.oid, s.isZope)
+	}
 
 	it.isWritten = w.LastRecord().TID > s.Since
 	if it.isWritten || it.hasArrived {

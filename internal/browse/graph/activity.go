@@ -17,8 +17,9 @@ import (
 //	the objects to which it refers, and those to which they refer, such as the blob of a file
 //	the same for each of its annotations
 //
-// An item is never quiet if one of those cannot be read, or may be another item's too. Catalogs and version
-// repositories are most of a site, and only their first levels are read. An Activity takes 16 bytes for each object.
+// An item is never quiet if one of those cannot be read or may be another item's too, or if it may have unlisted items.
+// Catalogs and stored versions are most of a site, and only their first levels are read. An Activity takes 17 bytes for
+// each object.
 type Activity struct {
 	view View
 	slots
@@ -104,7 +105,7 @@ func (a *Activity) share(container, listed Slot) {
 
 // readListing gets an item or a holder, in several goroutines.
 func (a *Activity) readListing(s Slot, x Value) {
-	if x.Record().Pos >= a.from {
+	if x.Record().Pos >= a.from || x.MayHaveUnlisted() {
 		a.isActive[s] = true
 		return
 	}
