@@ -99,9 +99,9 @@ func (l *matchList) take(order func(a, b Match) int) []Match {
 }
 
 func (s *finder) see(ctx context.Context, item sighting) {
-	if item.isPresent && item.Path == s.answer.Path && s.answer.Removal != nil && s.round > 1 {
-		s.answer.warn("%s was moved and still exists; find without a path lists its current items",
-			graph.Typable(item.Path))
+	if item.isPresent && item.OID == s.answer.OID && s.answer.Removal != nil {
+		s.answer.warn("%s was moved and still exists; find without a path lists all of its items",
+			graph.Typable(s.answer.Name()))
 	}
 	if !item.isNew || !item.isLatest {
 		return
@@ -146,6 +146,9 @@ func lastDeletionFirst(a, b Match) int {
 
 // add puts an item into a list if it matches.
 func (s *finder) add(ctx context.Context, l *matchList, item sighting) {
+	if item.state.Class() == graph.MountPoint && item.departure == nil {
+		s.answer.warn("%s is a mount point: its objects are in another database", graph.Typable(item.Path))
+	}
 	if l.isFull || item.Path == "/" {
 		return
 	}

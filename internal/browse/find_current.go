@@ -8,7 +8,7 @@ import (
 	"zodbrepl/internal/browse/graph"
 )
 
-// candidates are the items of the first file's Map that may match.
+// candidates are the items of the first file's Map that may match, or need a note.
 type candidates struct {
 	top *graph.Found // nil: that file does not have the object of the request
 
@@ -28,7 +28,9 @@ func (s *finder) watch(o *graph.MapOptions, found *graph.Found) {
 	c.byName = make([]bool, s.file.Slots())
 	c.byState = make([]bool, s.file.Slots())
 	c.isPlone = make([]bool, s.file.Slots())
-	if found.Removal == nil {
+	if found.Path == "" {
+		s.answer.warn("no folder has %s, so its items count as current even if it was deleted", s.answer.Name())
+	} else if found.Removal == nil {
 		o.Within = &found.Location
 	}
 
@@ -43,7 +45,7 @@ func (s *finder) watch(o *graph.MapOptions, found *graph.Found) {
 	survey := o.Item
 	o.Item = func(v graph.View, slot graph.Slot, r graph.Record, x graph.Value) {
 		c.isPlone[slot] = isPloneContent(x)
-		c.byState[slot] = s.query.mayBeInState(v, r, x, found.IsZope)
+		c.byState[slot] = x.Class() == graph.MountPoint || s.query.mayBeInState(v, r, x, found.IsZope)
 		survey(v, slot, r, x)
 	}
 }

@@ -4,17 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
-	"zodbrepl/internal/fault"
 )
-
-// maxDepth is the limit of folders within folders, also for Dump.
-const maxDepth = 100
-
-var errTooDeep = fault.New(nil, "folders are nested more than %d times", maxDepth).Remedy("give a longer path")
 
 // removalWalk determines which items a history has lost below the object of a request. It reads the earlier chains
 // until it has a history without a pack, back to Since.
@@ -24,6 +19,7 @@ type removalWalk struct {
 	// knownSince is the transaction before which no removal is known; 0: all that were asked for are.
 	knownSince filestorage.TID
 	known      knownItems
+	tops       []knownTop
 
 	// The other fields are of the file that is being read.
 	file    *timeline.File
@@ -49,36 +45,6 @@ type removalListener interface {
 	see(context.Context, sighting)
 	// endFile follows the last sighting in a file, also after an error. It returns false to end the search.
 	endFile(context.Context) (more bool, err error)
-}
-
-// departure is how an item has left its container, and has taken along all below it.
-type departure struct {
-	Item
-	removal *filestorage.Transaction // nil: it is between two files
-}
-
-// sighting is an item in a view.
-type sighting struct {
-	Item
-	view graph.View
-	// departure follows the view. It is that of the item or of one of its folders; nil: there is none.
-	departure *departure
-
-	state     graph.Value
-	key       itemKey
-	isPresent bool // a container has it at the moment of the request
-	isNew     bool // no later file has it
-	isLatest  bool // no sighting in this file was of a later view
-}
-
-// hasLeft reports whether the item itself has left its container.
-func (s sighting) hasLeft() bool { return s.departure != nil && s.departure.OID == s.OID }
-
-// hasParent reports whether the item is known to refer to its container.
-func (s sighting) hasParent() bool {
-	parent, _ := s.state.Item("__parent__")
-	registry, _ := s.state.Item(graph.Utilities) // of a subsite
-	return parent.V != nil || registry.V != nil
 }
 
 func newRemovalWalk(r Request, a *Answer, listener removalListener) *removalWalk {
@@ -138,8 +104,8 @@ func (w *removalWalk) read(ctx context.Context, found *graph.Found) error {
 		w.isZope = found.IsZope
 	}
 	err := w.survey(ctx, found)
-	if found == nil && w.isFound && err == nil {
-		found, err = w.findAgain(ctx)
+	if _, isOID := w.name.Target().(graph.OID); found == nil && w.isFound && !isOID && err == nil {
+		found, err = w.file.Newest(ctx, w.name.Target())
 	}
 
 	for found != nil && err == nil {
@@ -149,123 +115,52 @@ func (w *removalWalk) read(ctx context.Context, found *graph.Found) error {
 			top.departure = &departure{Item: top.Item, removal: found.Removal}
 		}
 		w.visit(ctx, top, w.round > 1, 0)
+		w.addTop(ctx, top)
 		if found.Path == "" || found.Path == "/" {
 			break
 		}
 		found, err = found.Predecessor(ctx)
 	}
+
+	if err == nil {
+		w.visitRenamedTops(ctx)
+	}
 	return err
 }
 
-// findAgain returns the object of the request in an earlier file, nil if that does not have it.
-func (w *removalWalk) findAgain(ctx context.Context) (*graph.Found, error) {
-	found, err := w.file.Newest(ctx, w.name.Target())
-	if found == nil || err != nil || found.Path != "" {
-		return found, err
-	}
-
-	x, err := found.View.Walk(ctx).Object(found.OID)
-	if err != nil {
-		return nil, err
-	}
-	if _, _, isKnown := w.recognize(found.View, x, false); !isKnown { // another object had the oid
-		return nil, nil
-	}
-	return found, nil
+// knownTop is an object to which the name of the request has led in some file.
+type knownTop struct {
+	Item
+	key itemKey
 }
 
-// visit searches an item and all below it. mustBeKnown: a later file has its container, and so has the item too, unless
-// it was removed between the two files.
-func (w *removalWalk) visit(ctx context.Context, s sighting, mustBeKnown bool, depth int) {
-	if ctx.Err() != nil || !s.hasLeft() && w.isQuiet(s.view, s.OID) {
-		return
-	}
-	w.visits++
-	if w.Count != nil && w.visits%4096 == 0 {
-		w.Count(w.visits, max(w.visits+1, int64(s.view.Slots())))
-	}
-
-	err := w.examine(ctx, &s)
-	if err == nil && depth > maxDepth {
-		err = errTooDeep
-	}
+// keyAt returns the key of an object of a view. ok is false if that cannot be read, or is not known.
+func (w *removalWalk) keyAt(ctx context.Context, v graph.View, oid filestorage.OID) (key itemKey, ok bool) {
+	x, err := v.Walk(ctx).Object(oid)
 	if err != nil {
-		w.answer.problem(s.Path, err)
-		return
+		return key, false
 	}
-	if mustBeKnown && s.isNew && !s.hasLeft() {
-		s.departure = &departure{Item: s.Item}
-	}
-	w.listener.see(ctx, s)
-	if !s.isLatest || s.hasLeft() && s.isPresent {
-		return
-	}
-
-	mark := 2 * s.view.End()
-	if s.isNew {
-		mark++
-	}
-	w.visited.Set(s.OID, mark)
-	w.visitMembers(ctx, s, depth)
+	key, _, ok = w.recognize(v, x, false)
+	return key, ok
 }
 
-// examine reads the state of an item, and adds what the search knows of it.
-func (w *removalWalk) examine(ctx context.Context, s *sighting) (err error) {
-	s.state, err = s.view.Walk(ctx).Object(s.OID)
-	if err != nil {
-		return err
+func (w *removalWalk) addTop(ctx context.Context, top sighting) {
+	key, ok := w.keyAt(ctx, top.view, top.OID)
+	if ok && !slices.ContainsFunc(w.tops, func(t knownTop) bool { return t.key == key }) {
+		w.tops = append(w.tops, knownTop{top.Item, key})
 	}
-
-	isGarbage := s.view.End() < w.file.End() && !w.isSurveyed(s.OID)
-	key, item, isKnown := w.recognize(s.view, s.state, isGarbage)
-	if !isKnown {
-		w.remember(key, s.view, s.state, false)
-		w.visited.Set(s.OID, 1)
-	}
-
-	mark, _ := w.visited.Get(s.OID)
-	s.key = key
-	s.isPresent = item.isPresent
-	s.isNew = mark%2 == 1 && s.Path != "/"
-	s.isLatest = s.view.End() > mark/2
-	return nil
 }
 
-// visitMembers visits the members that an item has in its view, and those that it has lost before.
-func (w *removalWalk) visitMembers(ctx context.Context, folder sighting, depth int) {
-	child := func(m graph.Member) Item {
-		name := nameOf(m)
-		return Item{Name: name, Path: graph.Join(cmp.Or(folder.Path, w.answer.Name()), name), OID: m.OID}
-	}
-	if folder.isPresent { // it had left the folder that is gone
-		folder.departure = nil
-	}
-
-	v := folder.view
-	w.answer.warnOfUnlisted(ctx, v, folder.Path, folder.OID, w.isZope)
-	for m, err := range v.Members(ctx, folder.OID, w.isZope) {
-		w.answer.problem(folder.Path, err)
-		if err == nil && v.Contains(ctx, folder.OID, m, w.isZope) && !folder.isBelow(m.OID) {
-			member := sighting{Item: child(m), view: v, departure: folder.departure}
-			w.visit(ctx, member, w.round > 1 && !folder.isNew, depth+1)
+// visitRenamedTops searches the objects to which the name has led in later files, and does not lead in this one.
+func (w *removalWalk) visitRenamedTops(ctx context.Context) {
+	for _, top := range w.tops {
+		if _, isVisited := w.visited.Get(top.OID); isVisited || w.round == 1 {
+			continue
+		}
+		if key, ok := w.keyAt(ctx, w.file.View, top.OID); ok && key == top.key {
+			w.visit(ctx, sighting{Item: top.Item, view: w.file.View}, false, 0)
 		}
 	}
-	if w.isZope && !folder.state.IsContainer() {
-		return
-	}
-
-	for m, err := range v.FormerMembers(ctx, folder.OID, w.isZope, w.Since) {
-		w.answer.problem(folder.Path, err)
-		if err == nil && m.View.Contains(ctx, folder.OID, m.Member, w.isZope) {
-			left := &departure{Item: child(m.Member), removal: &m.Removal}
-			w.visit(ctx, sighting{Item: left.Item, view: m.View, departure: left}, false, depth+1)
-		}
-	}
-}
-
-// isBelow reports whether an item has departed with an object, or is that object.
-func (s sighting) isBelow(oid filestorage.OID) bool {
-	return s.departure != nil && s.departure.OID == oid
 }
 
 // isBeforePeriod reports whether a departure is known to be no later than Since.

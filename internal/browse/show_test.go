@@ -152,6 +152,7 @@ func TestNoGraphMakesAQuestionPanicOrLoop(t *testing.T) {
 			r.OID = &id
 			List(ctx, r, func(*Answer, []Item) error { return nil })
 			Removed(ctx, r, nil)
+			Find(ctx, r, Query{text: "a"}, func(*Answer, []Match) error { return nil })
 			Show(ctx, r)
 			History(ctx, r)
 			Referrers(ctx, r)

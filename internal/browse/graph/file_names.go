@@ -3,6 +3,7 @@ package graph
 import (
 	"bytes"
 	"slices"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/zodb/pickle"
@@ -14,8 +15,19 @@ const FileNameAttribute = "filename"
 // maxSearchedParts is how many objects a FileNameFilter reads for one item.
 const maxSearchedParts = 1000
 
-// FileNameFilter rules out the items that cannot have a file with a wanted name. It reads at least the objects that
-// Parts would, but decodes only those that have a file name, and keeps nothing. So it can run for all items of a Map.
+// Reading an object takes most of the time of a FileNameFilter. These usual ones have no uploads, and are not read.
+var (
+	attributesWithoutFiles = []string{"__parent__", Utilities, "_mt_index", "_count", "workflow_history", "cmf_uid"}
+	// toolsWithoutFiles are the beginnings of classes: actions, types, workflows and control panels.
+	toolsWithoutFiles = []string{"Products.CMFCore.ActionInformation.", "Products.CMFCore.TypesTool.",
+		"plone.dexterity.fti.", "Products.DCWorkflow.", "Products.CMFPlone.PloneControlPanel."}
+)
+
+// scalesClass has the scaled copies of an item's images.
+const scalesClass = "plone.scale.storage.ScalesDict"
+
+// FileNameFilter rules out the items that cannot have a file with a wanted name. It follows references as Parts does,
+// but decodes only the objects that have a file name, and keeps nothing. So it can run for all items of a Map.
 type FileNameFilter struct {
 	IsZope   bool
 	IsWanted func(name string) bool
@@ -27,7 +39,8 @@ func (f FileNameFilter) MayHave(v View, r Record, x Value, isDeep bool) bool {
 	if mentionsFileName(r) && f.isIn(x) {
 		return true
 	}
-	if len(r.References) == 0 {
+	isOfClass := func(beginning string) bool { return strings.HasPrefix(x.Class(), beginning) }
+	if len(r.References) == 0 || slices.ContainsFunc(toolsWithoutFiles, isOfClass) {
 		return false
 	}
 
@@ -73,7 +86,7 @@ func (f FileNameFilter) withoutFiles(item Value) map[filestorage.OID]bool {
 		}
 	}
 
-	for _, name := range []string{"__parent__", Utilities, "_mt_index", "_count"} {
+	for _, name := range attributesWithoutFiles {
 		attribute, _ := item.Item(name)
 		if oid, ok := attribute.Strong(); ok {
 			skipped[oid] = true
@@ -102,6 +115,7 @@ func (f FileNameFilter) mayBePart(l *leads, seen map[filestorage.OID]bool) bool 
 	return !l.hasUID && (f.IsZope || l.isGeneric)
 }
 
+// read returns the objects to which a part leads, without the blob of a file.
 func (f FileNameFilter) read(v View, oid filestorage.OID) (_ *leads, hasName bool, err error) {
 	r, err := v.Load(oid)
 	if err != nil {
@@ -111,12 +125,24 @@ func (f FileNameFilter) read(v View, oid filestorage.OID) (_ *leads, hasName boo
 		return nil, false, missing(oid)
 	}
 
+	end := &leads{Record: r.Record}
+	if r.Class.String() == scalesClass {
+		return end, false, nil
+	}
 	if mentionsFileName(r) {
 		n, err := v.outline(r)
-		if err != nil || f.isIn(n.whole()) {
-			return nil, err == nil, err
+		if err != nil {
+			return nil, false, err
+		}
+		hasName = f.isIn(n.whole())
+		if _, hasBlob := n.whole().Item("_blob"); hasName || hasBlob && len(r.References) == 1 {
+			return end, hasName, nil
 		}
 	}
+	if len(r.References) == 0 {
+		return end, false, nil
+	}
+
 	l, err := v.parseLeads(r, leadsKey{oid: oid})
 	return l, false, err
 }
