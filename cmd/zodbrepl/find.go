@@ -25,8 +25,8 @@ func findCommand() *app.Command {
 		Name:  "find",
 		Usage: "find items by id, title or file name, or the uses of a class",
 		Text: `Lists the items at or below PATH whose id, title or file name contains TEXT,
-whatever its case and accents, each with the command that gets it. TEXT has no
-wildcards. It may also be a UID, or an address with resolveuid.
+whatever its case and accents, each with the command that gets it. TEXT has
+no wildcards. It may also be a UID, or an address with resolveuid.
 
 Current content comes first, then Zope's tools, then the deleted items, also
 those that went with a folder. For the time before the last pack, find reads
@@ -160,7 +160,8 @@ func getting(m browse.Match, hasMoment bool) fault.Command {
 	case m.HasParent:
 		which = append(which, "--cut-parents")
 	}
-	return fault.Run("export", which...).With("-o", browse.SafeFileName(m.Name, fmt.Sprintf("-%x.zexp", uint64(m.OID))))
+	output := browse.SafeFileName(m.Name, fmt.Sprintf("-%x.zexp", uint64(m.OID)))
+	return fault.Run("export", which...).With("-o", output)
 }
 
 func printMatches(w io.Writer, all []browse.Match, users render.Users) {

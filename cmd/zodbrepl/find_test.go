@@ -21,10 +21,12 @@ func TestTheCommandsThatFindPrintsGetTheirItems(t *testing.T) {
 	const folder, tree, page, text, upload filestorage.OID = 10, 11, 12, 13, 14
 	s := newContentSite(t, "directory")
 	pageWith := func(more ...any) []any {
-		return append(more, "portal_type", "Document", "title", "Été "+hostile, "text", graphtest.Dict{"_raw_holder", text})
+		return append(more, "portal_type", "Document", "title", "Été "+hostile,
+			"text", graphtest.Dict{"_raw_holder", text})
 	}
 	s.store(graphtest.Mapping(0, "docs", docsOID, hostile, folder),
-		graphtest.Item(folder, "title", "été", "_tree", tree), graphtest.SmallTree(tree, "ete.pdf", fileOID, "p", page),
+		graphtest.Item(folder, "title", "été", "_tree", tree),
+		graphtest.SmallTree(tree, "ete.pdf", fileOID, "p", page),
 		graphtest.SmallTree(docsOID, "page", pageOID), graphtest.Item(text, "value", "<p>text</p>"),
 		graphtest.Item(page, pageWith()...), graphtest.Item(pageOID, pageWith("_more", upload)...),
 		graphtest.Item(upload, "filename", hostile+"scan.txt", "contentType", "text/plain", "size", 4, "data", "scan"))

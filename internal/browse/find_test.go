@@ -39,7 +39,7 @@ func (s *site) find(text, path string, change ...func(*Request)) ([]string, Matc
 	return s.findIn(s.T.Context(), text, s.ask(path, change...))
 }
 
-func upload(id oid, name string) fixtures.Record {
+func namedFile(id oid, name string) fixtures.Record {
 	return item(id, "filename", name, "contentType", "text/plain", "size", 1, "_data", "x")
 }
 
@@ -67,20 +67,22 @@ func TestAnItemIsFoundByEachOfItsNamesBeforeAndAfterItsDeletion(t *testing.T) {
 			records(item(it, "title", strings.Repeat("long ", 500)+"Müller"))},
 		"a compressed title": {"x", "muller", InTitle, records(compressed(item(it, "title", "Müller")))},
 		"a UID":              {"x", strings.ToUpper(uid), InUID, records(item(it, "_plone.uuid", uid))},
-		"a link":             {"x", "https://example.com/resolveuid/" + uid + "/view", InUID, records(item(it, "_at_uid", uid))},
-		"a file field":       {"x", "muller.TXT", InFileName, records(contentWith("other", part), upload(part, "Müller.txt"))},
+		"a link": {"x", "https://example.com/resolveuid/" + uid + "/view", InUID,
+			records(item(it, "_at_uid", uid))},
+		"a file field": {"x", "muller.TXT", InFileName,
+			records(contentWith("other", part), namedFile(part, "Müller.txt"))},
 		"a compressed field": {"x", "muller", InFileName,
-			records(contentWith("file", part), compressed(upload(part, "Müller.txt")))},
-		"a field of a tool": {"x", "muller", InFileName, records(item(it, "logo", part), upload(part, "Müller.txt"))},
-		"a file itself":     {"x", "muller", InFileName, records(upload(it, "Müller.txt"))},
+			records(contentWith("file", part), compressed(namedFile(part, "Müller.txt")))},
+		"a field of a tool": {"x", "muller", InFileName, records(item(it, "logo", part), namedFile(part, "Müller.txt"))},
+		"a file itself":     {"x", "muller", InFileName, records(namedFile(it, "Müller.txt"))},
 		"a file in a grid":  {"x", "muller", InFileName, records(contentWith("rows", tuple{dict{"cell", inline}}))},
 		"a file in a list": {"x", "muller", InFileName,
-			records(contentWith("files", part), item(part, "data", tuple{inner}), upload(inner, "Müller.txt"))},
+			records(contentWith("files", part), item(part, "data", tuple{inner}), namedFile(inner, "Müller.txt"))},
 		"a field of Archetypes": {"x", "muller", InFileName, records(item(it, "_at_uid", "a", "__annotations__", part),
-			smallTree(part, "Archetypes.storage.AnnotationStorage-file", inner), upload(inner, "Müller.txt"))},
+			smallTree(part, "Archetypes.storage.AnnotationStorage-file", inner), namedFile(inner, "Müller.txt"))},
 		"no description": {"x", "muller", "", records(contentWith("description", "Müller"))},
 		"no image scale": {"x", "muller", "", records(contentWith("__annotations__", part),
-			smallTree(part, "plone.scale", dict{"data", inner}), upload(inner, "Müller.txt"))},
+			smallTree(part, "plone.scale", dict{"data", inner}), namedFile(inner, "Müller.txt"))},
 		"no file of a related item": {"x", "a.pdf", "", records(contentWith("related", part),
 			item(part, "_plone.uuid", "b", "file", pdfFile))},
 	} {

@@ -73,8 +73,8 @@ func (all *knownItems) set(key itemKey, item knownItem) {
 	}
 }
 
-// recognize returns the key of an item of the file that is being read. ok is false if the item is not known; the key is
-// free then. isGarbage reports that no container has the item at the end of the file.
+// recognize returns the key of an item of the file that is being read. ok is false if the item is not known; the key
+// is free then. isGarbage reports that no container has the item at the end of the file.
 func (w *removalWalk) recognize(v graph.View, x graph.Value, isGarbage bool) (key itemKey, _ knownItem, ok bool) {
 	for key.oid = x.Record().OID; ; key.generation++ {
 		item, ok := w.known.get(key)
@@ -83,11 +83,14 @@ func (w *removalWalk) recognize(v graph.View, x graph.Value, isGarbage bool) (ke
 		}
 
 		likeness, own := v.Compare(x, item.Identity)
-		if likeness == graph.Same || likeness == graph.Alike && !isGarbage {
-			item.Identity = own // the next file is nearer to this one
-			w.known.set(key, item)
-			return key, item, true
+		if likeness == graph.Other || likeness == graph.Alike && isGarbage {
+			continue
 		}
+		if own != item.Identity { // the next file is nearer to this one
+			item.Identity = own
+			w.known.set(key, item)
+		}
+		return key, item, true
 	}
 }
 

@@ -18,7 +18,6 @@ const maxShared = 1 << 20
 // survey reads the items at the end of the file on all cores. It notes those of the first file as present, and finds
 // the items below which a visit would find nothing.
 func (w *removalWalk) survey(ctx context.Context, found *graph.Found) (err error) {
-	w.items = nil
 	w.isEventful = make([]bool, w.file.Slots())
 	var shared []sharedMember
 	o := graph.MapOptions{NoParts: true, Item: w.surveyItem}

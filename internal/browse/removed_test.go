@@ -47,12 +47,13 @@ func TestAnItemThatIsEditedAndMovedStaysTheSame(t *testing.T) {
 		old, edited fixtures.Record
 		isBackedUp  bool // before the pack
 	}{
-		"it gets a UID":              {item(free), item(free, "_plone.uuid", "a"), true},
-		"it gets a UID in a gap":     {item(free), item(free, "_plone.uuid", "a"), false},
-		"it gets another UID":        {item(free, "_plone.uuid", "a"), item(free, "_plone.uuid", "b"), true},
-		"it gets another class":      {item(free), object(free, "site\nRenamed", dict{}), true},
-		"it has no UID, in a gap":    {item(free, "id", "old"), item(free, "id", "new"), false},
-		"its UID outlasts its class": {item(free, "_at_uid", "a"), object(free, "site\nNew", dict{"_at_uid", "a"}), false},
+		"it gets a UID":           {item(free), item(free, "_plone.uuid", "a"), true},
+		"it gets a UID in a gap":  {item(free), item(free, "_plone.uuid", "a"), false},
+		"it gets another UID":     {item(free, "_plone.uuid", "a"), item(free, "_plone.uuid", "b"), true},
+		"it gets another class":   {item(free), object(free, "site\nRenamed", dict{}), true},
+		"it has no UID, in a gap": {item(free, "id", "old"), item(free, "id", "new"), false},
+		"its UID outlasts its class": {item(free, "_at_uid", "a"),
+			object(free, "site\nNew", dict{"_at_uid", "a"}), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)

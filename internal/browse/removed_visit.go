@@ -44,8 +44,8 @@ func (s sighting) hasParent() bool {
 	return parent.V != nil || registry.V != nil
 }
 
-// visit searches an item and all below it. mustBeKnown: a later file has its container, and so has the item too, unless
-// it was removed between the two files.
+// visit searches an item and all below it. mustBeKnown: a later file has its container, and so has the item too,
+// unless it was removed between the two files.
 func (w *removalWalk) visit(ctx context.Context, s sighting, mustBeKnown bool, depth int) {
 	if ctx.Err() != nil || !s.hasLeft() && w.isQuiet(s.view, s.OID) {
 		return

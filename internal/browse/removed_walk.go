@@ -20,12 +20,15 @@ type removalWalk struct {
 	knownSince filestorage.TID
 	known      knownItems
 	tops       []knownTop
+	isZope     bool
+	round      int // the number of the file that is being read, from 1 on
+	walkedFile
+}
 
-	// The other fields are of the file that is being read.
+// walkedFile is what a removalWalk keeps only while it reads a file.
+type walkedFile struct {
 	file    *timeline.File
-	round   int  // its number, from 1 on
 	mayGoOn bool // an earlier file may follow
-	isZope  bool
 	visits  int64
 	// visited has for each item twice the end of the last view in which it was searched, plus 1 if it is new.
 	visited filestorage.Index
@@ -78,11 +81,10 @@ func (w *removalWalk) useFile(ctx context.Context, f *timeline.File, found *grap
 		return true, nil
 	}
 
-	w.file = f
 	w.round++
+	w.file = f
 	w.mayGoOn = (packedTo != 0 || !w.isFound) && (w.Repository != nil || w.Others != nil)
-	w.visits = 0
-	w.visited, w.listed, w.parsed = filestorage.Index{}, filestorage.Index{}, filestorage.Index{}
+	defer func() { w.walkedFile = walkedFile{} }() // its index and its Map take most of the memory
 
 	unread := w.read(ctx, found)
 	more, err = w.listener.endFile(ctx)

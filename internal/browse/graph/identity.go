@@ -77,7 +77,8 @@ func (v View) identify(x Value, tid filestorage.TID) (id Identity, hasRecord boo
 
 	oldest := x.Record()
 	for pos := v.Indexed(oldest.OID); pos != 0; {
-		r, err := x.Record(), error(nil)
+		var err error
+		r := x.Record()
 		if pos != r.Pos {
 			r, _, err = v.read(pos, 0)
 		}
@@ -92,8 +93,29 @@ func (v View) identify(x Value, tid filestorage.TID) (id Identity, hasRecord boo
 		pos = int64(r.Prev)
 	}
 
-	t, err := v.file.TransactionAt(int64(oldest.TxnPos))
 	id.First = oldest.TID
-	id.IsCreation = err == nil && oldest.Prev == 0 && t.Status != filestorage.StatusPacked
+	id.IsCreation = oldest.Prev == 0 && v.isUnpacked(int64(oldest.TxnPos))
 	return id, hasRecord
+}
+
+// isUnpacked reports whether the transaction at a position is known to be as it was committed. A pack changes only the
+// beginning of a file, so most calls need no read.
+func (s *store) isUnpacked(pos int64) bool {
+	if pos <= s.lastPacked {
+		return false
+	}
+	if s.firstUnpacked != 0 && pos >= s.firstUnpacked {
+		return true
+	}
+
+	t, err := s.file.TransactionAt(pos)
+	if err != nil {
+		return false
+	}
+	if t.Status == filestorage.StatusPacked {
+		s.lastPacked = pos
+		return false
+	}
+	s.firstUnpacked = pos
+	return true
 }

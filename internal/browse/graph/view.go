@@ -40,6 +40,9 @@ type store struct {
 
 	leads     map[leadsKey]*leads // the last that were read
 	leadBytes int
+
+	// lastPacked and firstUnpacked are the positions of the transactions that isUnpacked has read; 0: there is none.
+	lastPacked, firstUnpacked int64
 }
 
 // NewView returns the view at the commit boundary end. index has the last record of each object before it.
