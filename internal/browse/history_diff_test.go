@@ -381,7 +381,7 @@ func TestAnInterruptionAtAnyReadInventsNoChange(t *testing.T) {
 
 func TestDifferencesDoNotStayInMemory(t *testing.T) {
 	s := newSite(t)
-	count := testkit.Size(200, maxRevisions-1)
+	count := testkit.Size(200, 1000)
 	for i := range count {
 		s.commit("", item(pageText, "value", strings.Repeat(fmt.Sprintf("%0200d ", i), 100)))
 	}

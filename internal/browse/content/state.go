@@ -12,10 +12,11 @@ import (
 
 // The limits of a State, in bytes of memory. A value takes valueSize, and a string its bytes too.
 const (
-	maxAttribute = 6 << 20
-	maxState     = 8 << 20
+	maxAttribute = 12 << 20 // twice what the registry of a new Plone takes
+	maxState     = 14 << 20
 	reserved     = 2 << 20 // besides maxState, and shared equally, so that large attributes do not displace small ones
 	valueSize    = 200
+	repeatedSize = 60 // of a value that equals an earlier one
 )
 
 // State returns a copy of the item that stays valid when its file is closed. digests are those of the item. The
@@ -114,8 +115,9 @@ func (r *stateReader) copy(a Attribute, digest uint64) (*changes.Value, int) {
 		return value, limit - c.left
 	}
 
-	err := fmt.Errorf("too large to compare: the limits are %d MiB or %d values for an attribute, %d MiB for an item, "+
-		"and %d levels", maxAttribute>>20, maxAttribute/valueSize/1000*1000, maxState>>20, maxLevels)
+	err := fmt.Errorf("too large to compare: the limits are %d MiB of memory for an attribute (about %d values), "+
+		"%d MiB for an item, and %d levels", maxAttribute>>20, maxAttribute/valueSize/10_000*10_000, maxState>>20,
+		maxLevels)
 	return changes.Seal(changes.Value{Shape: changes.Unread, Text: "(too large)", Err: err, Content: digest}), 0
 }
 
@@ -130,7 +132,8 @@ func (r *stateReader) copier(a Attribute, limit int) *copier {
 		return parts[oid] || isHolder
 	}
 	hasUnread := slices.ContainsFunc(a.shares, func(s *graph.Share) bool { return s.Unread != nil })
-	return &copier{item: r.item, isPart: isPart, hasUnread: hasUnread, left: limit}
+	return &copier{item: r.item, isPart: isPart, hasUnread: hasUnread, left: limit,
+		leaves: map[leaf]*changes.Value{}}
 }
 
 // fieldOf returns the field under which dump writes an attribute.

@@ -27,6 +27,7 @@ type copier struct {
 	hasUnread bool  // an object that may be a part cannot be read
 	left      int   // bytes; negative: the value is too large, and the copy is useless
 	open      []any // the oids and the objects that contain the current value
+	leaves    map[leaf]*changes.Value
 	levels    int
 }
 
@@ -48,7 +49,29 @@ func (c *copier) value(x graph.Value) *changes.Value {
 	c.levels++
 	v := c.unsealed(x)
 	c.levels--
-	return changes.Seal(v)
+	return c.seal(v)
+}
+
+// leaf is a value without entries.
+type leaf struct {
+	shape       changes.Shape
+	class, text string
+	content     uint64
+}
+
+// seal keeps one copy of equal leaves. Most values in a large attribute repeat, such as None and "".
+func (c *copier) seal(v changes.Value) *changes.Value {
+	if v.Entries != nil || v.OID != 0 || v.Err != nil {
+		return changes.Seal(v)
+	}
+
+	key := leaf{v.Shape, v.Class, v.Text, v.Content}
+	if c.leaves[key] == nil {
+		c.leaves[key] = changes.Seal(v)
+	} else {
+		c.left += valueSize - repeatedSize
+	}
+	return c.leaves[key]
 }
 
 func (c *copier) unsealed(x graph.Value) changes.Value {
@@ -193,7 +216,12 @@ func (c *copier) setKeys(x graph.Value, keys []changes.Entry) []changes.Entry {
 	return keys
 }
 
-func short(name string) string { return fmt.Sprintf("%.*s", maxName, graph.Text(name)) }
+func short(name string) string {
+	if len(name) <= maxName {
+		return graph.Text(name)
+	}
+	return fmt.Sprintf("%.*s", maxName, graph.Text(name))
+}
 
 func (c *copier) object(x graph.Value, o *pickle.Object) changes.Value {
 	if text, _ := timeOf(o); text != "" {

@@ -80,6 +80,8 @@ func shared(tokens, other []rune, count int) (kept []rune, indexes []int32) {
 		isInOther[token] = true
 	}
 
+	kept = make([]rune, 0, len(tokens))
+	indexes = make([]int32, 0, len(tokens))
 	for i, token := range tokens {
 		if isInOther[token] {
 			kept = append(kept, token)

@@ -36,11 +36,7 @@ func Compare(before, after string) []Segment {
 	all := aligner{budget: budget}
 	var edits []Edit
 	for _, coarse := range all.texts(before, after, sentenceSize) {
-		removed := before[coarse.Start:coarse.End]
-		added := after[coarse.NewStart:coarse.NewEnd]
-		for _, fine := range all.texts(removed, added, wordSize) {
-			edits = append(edits, fine.within(coarse))
-		}
+		edits = append(edits, all.words(before, after, coarse)...)
 	}
 
 	var segments []Segment
@@ -58,6 +54,44 @@ func Compare(before, after string) []Segment {
 	}
 	add(Same, before[end:])
 	return segments
+}
+
+// maxRange is the size up to which the words of a changed range are aligned, in bytes. Each takes some memory.
+const maxRange = 256 << 10
+
+// words returns the edits within a changed range of two texts.
+func (all *aligner) words(before, after string, e Edit) []Edit {
+	if e.size() > maxRange {
+		e = withoutEqualEnds(before, after, e)
+	}
+	if e.size() > maxRange {
+		return []Edit{e}
+	}
+
+	edits := all.texts(before[e.Start:e.End], after[e.NewStart:e.NewEnd], wordSize)
+	for i := range edits {
+		edits[i] = edits[i].within(e)
+	}
+	return edits
+}
+
+// withoutEqualEnds narrows an edit to about a word before its first change, and after its last one.
+func withoutEqualEnds(before, after string, e Edit) Edit {
+	a := before[e.Start:e.End]
+	b := after[e.NewStart:e.NewEnd]
+	size := min(len(a), len(b))
+
+	first, last := 0, 0
+	for first < size && a[first] == b[first] {
+		first++
+	}
+	for first+last < size && a[len(a)-1-last] == b[len(b)-1-last] {
+		last++
+	}
+
+	first = len(head(a, max(first-maxWord, 0)))
+	last = len(tail(a, max(last-maxWord, 0)))
+	return Edit{e.Start + first, e.End - last, e.NewStart + first, e.NewEnd - last}
 }
 
 // texts aligns the tokens of two texts, and returns edits in bytes. size returns that of the first token of a text.

@@ -123,3 +123,14 @@ func TestAChangeKeepsALittleContext(t *testing.T) {
 	shown, _ = Shorten(Compare(letters+"a", letters+"b"))
 	require.Regexp(t, `^…x+\[-x*a-\]\{\+x*b\+\}$`, marked(shown))
 }
+
+func TestAHugeLineIsNarrowedToItsChange(t *testing.T) {
+	half := strings.Repeat("世界 word ", maxRange/10)
+	before, after := half+"red "+half, half+"read "+half
+	shown, _ := Shorten(Compare(before, after))
+	require.Regexp(t, `^…[^[]+ \[-red-\]\{\+read\+\} [^[]+…$`, marked(shown))
+	requireCovers(t, before, shown, Added)
+	requireCovers(t, after, shown, Removed)
+
+	require.Len(t, Compare("a "+half+"b", "c "+half+"d"), 2, "the words of such a range would take too much memory")
+}

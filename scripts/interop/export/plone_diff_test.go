@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -90,15 +89,19 @@ func TestEachChangedAttributeOfPloneHasADifference(t *testing.T) {
 	testkit.Long(t, "it needs Plone")
 	t.Parallel()
 	site := built.PloneSite(t, root)
+	data := "--data=" + site + "/Data.fs"
+	assert.Contains(t, string(run(t, binary, "show", "/Volto/portal_registry", "--diff", data)),
+		"_records[_values][plone.use_uuid_as_userid]: False -> True")
+
 	for _, item := range answersOf(t, site) {
-		for _, r := range ask[browse.Object](t, "show", item.Path, "--diff", "--data="+site+"/Data.fs").Revisions {
+		for _, r := range ask[browse.Object](t, "show", item.Path, "--diff", data).Revisions {
 			require.Empty(t, r.Diff.Note, item.Path)
 			shown := []string{"__annotations__", "blocks_layout"} // the annotations and the blocks show their changes
 			for _, d := range r.Diff.Differences {
 				assert.NotEqual(t, changes.Unknown, d.Kind, "%s %s", item.Path, d.Name())
 				shown = append(shown, d.Attribute)
 			}
-			assert.Subset(t, shown, r.Changed, "%s: %s", item.Path, strings.Join(r.Changed, " "))
+			assert.Subset(t, shown, r.Changed, item.Path)
 		}
 	}
 }
