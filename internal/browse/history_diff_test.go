@@ -204,28 +204,42 @@ func TestEachKindOfChangeIsShown(t *testing.T) {
 	}
 }
 
-// The keys are those that have a meaning for the comparison.
-func TestValuesThatDifferAreNeverReportedAsTheSame(t *testing.T) {
-	keys := strings.Fields("blocks blocks_layout items value plaintext children text type @type data a b")
-	var value func(t *rapid.T, depth int) any
-	value = func(t *rapid.T, depth int) any {
-		switch shape := rapid.IntRange(0, max(5-2*depth, 1)).Draw(t, "shape"); shape {
-		case 0, 1:
-			return rapid.SampledFrom([]any{"a", "b", "", " ", "<p>", 1, "1", nil}).Draw(t, "scalar")
-		case 2:
-			return pyList(value(t, depth+1), value(t, depth+1))
-		case 3:
-			return slate(dict{"text", value(t, 9)}, dict{"text", value(t, 9)})
-		case 4:
-			return volto(rapid.SampledFrom([]string{"a b", "b a", "a", "a a", "a b c"}).Draw(t, "layout"),
-				"a", value(t, depth+1), "b", value(t, depth+1))
-		}
-		return dict{rapid.SampledFrom(keys).Draw(t, "key"), value(t, depth+1)}
+// choices builds a value. Its keys are those that have a meaning for the comparison.
+type choices []int
+
+func (c *choices) of(options ...any) any {
+	first := (*c)[0]
+	*c = append((*c)[1:], first)
+	return options[first%len(options)]
+}
+
+func (c *choices) value(depth int) any {
+	text := func() any { return c.of("a", "b", "", "ab") }
+	if depth == 0 {
+		return c.of("a", "b", "", " ", "<p>", 1, "1", nil)
 	}
 
+	switch c.of("list", "slate", "page", "dict") {
+	case "list":
+		return pyList(c.value(depth-1), c.value(depth-1))
+	case "slate":
+		nodes := pyList(dict{c.of("type", "kind"), c.of("p", "span", ""), "children", pyList(dict{"text", text()})})
+		return dict{"plaintext", text(), "value", nodes}
+	case "page":
+		return volto(c.of("a b", "b a", "a", "a a", "a b c").(string), "a", c.value(depth-1), "b", c.value(0))
+	}
+	return dict{c.of("blocks", "blocks_layout", "items", "value", "plaintext", "children", "text"), c.value(depth - 1)}
+}
+
+func TestValuesThatDifferAreNeverReportedAsTheSame(t *testing.T) {
 	s := newSite(t)
-	testkit.Check(t, 1000, func(t *rapid.T) {
-		before, after := pageWith("a", value(t, 0)), pageWith("a", value(t, 0))
+	testkit.Check(t, 1500, func(t *rapid.T) {
+		old := choices(rapid.SliceOfN(rapid.IntRange(0, 839), 8, 8).Draw(t, "choices"))
+		current := slices.Clone(old)
+		current[rapid.IntRange(0, 7).Draw(t, "changed")]++
+		before := pageWith("a", old.value(2))
+		after := pageWith("a", current.value(2))
+
 		all, _ := s.lastDiff(before, after)
 		require.Equal(t, slices.Equal(before[0].Data, after[0].Data), len(all) == 0)
 		for _, d := range all {

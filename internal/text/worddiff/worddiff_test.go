@@ -27,6 +27,7 @@ func TestWholeWordsAreMarked(t *testing.T) {
 	for _, c := range []struct{ before, after, want string }{
 		{"a red car", "a read car", "a [-red-]{+read+} car"},
 		{"a big red car", "a small blue car", "a [-big red-]{+small blue+} car"},
+		{"a b", "c d", "[-a b-]{+c d+}"},
 		{"one two", "one  two", "one[- -]{+  +}two"},
 		{"<p>a word</p>", "<p>a <b>word</b></p>", "<p>a {+<b>+}word{+</b>+}</p>"},
 		{"今天天气很好。明天下雨。", "今天天气很差。明天下雨。", "今天天气很[-好-]{+差+}。明天下雨。"},
