@@ -39,8 +39,8 @@ const maxRevisions = 5000
 type HistoryOptions struct {
 	// WithDiff gives each revision a Diff. Only Each gets that: all of them together may not fit into memory.
 	WithDiff bool
-	// Each gets the answer so far, and the next revisions that are final. It is called before the search leaves a file,
-	// even without revisions, and with WithDiff after each revision. May be nil.
+	// Each gets the answer so far, and the next revisions that are final. It is called before the search leaves a
+	// file, even without revisions, and with WithDiff after each revision. May be nil.
 	Each func(*Object, []Revision) error
 }
 

@@ -76,7 +76,7 @@ func richText(text string) []fixtures.Record {
 }
 
 func slate(children ...any) dict {
-	return dict{"@type", "slate", "plaintext", fmt.Sprint(children),
+	return dict{"@type", "slate", "plaintext", fmt.Sprint(children...),
 		"value", pyList(dict{"type", "p", "children", pyList(children...)})}
 }
 
@@ -122,7 +122,8 @@ func TestEachKindOfChangeIsShown(t *testing.T) {
 		before, after []fixtures.Record
 		want          []string
 	}{
-		{"absent, empty and None differ", pageWith("a", "", "b", nil, "same", 1), pageWith("b", "", "c", "", "same", 1),
+		{"absent, empty and None differ", pageWith("a", "", "b", nil, "same", 1),
+			pageWith("b", "", "c", "", "same", 1),
 			[]string{`a | removed | ""`, `b | changed | None | ""`, `c | added | ""`}},
 		{"the words of a rich text", richText("<p>a red car</p>"), richText("<p>a blue car</p>"),
 			[]string{"text | changed | <p>a [-red-]{+blue+} car</p>"}},
@@ -176,7 +177,8 @@ func TestEachKindOfChangeIsShown(t *testing.T) {
 			pageWith(volto("a b", "b", words("a blue car"), "a", words("first"))...),
 			[]string{"blocks[block 2, slate][value] | changed | <p>a [-red-]{+blue+} car</p>"}},
 		{"the target of a link", pageWith(volto("a", "a", link("/x"))...), pageWith(volto("a", "a", link("/y"))...),
-			[]string{`blocks[block 1, slate][value] | changed | <p><link data={"url": "/[-x-]{+y+}"}>here</link></p>`}},
+			[]string{"blocks[block 1, slate][value] | changed | " +
+				`<p><link data={"url": "/[-x-]{+y+}"}>here</link></p>`}},
 		{"a style", pageWith(volto("a", "a", words("x"))...),
 			pageWith(volto("a", "a", slate(dict{"text", "x", "bold", 1}))...),
 			[]string{"blocks[block 1, slate][value] | changed | <p>{+<span bold=1>+}x{+</span>+}</p>"}},

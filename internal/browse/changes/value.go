@@ -2,8 +2,8 @@
 //
 //	differences, omitted := changes.Compare(earlier, later)
 //
-// A State refers to no file, so the two may come from chains that are never open at once. Values that differ in any way
-// give a Difference, and what could not be compared gives one of kind Unknown. The size of the result is bounded.
+// A State refers to no file, so the two may come from chains that are never open at once. Values that differ in any
+// way give a Difference, and what could not be compared gives one of kind Unknown. The size of the result is bounded.
 package changes
 
 import (

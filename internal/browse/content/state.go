@@ -162,8 +162,8 @@ func (r *stateReader) addOwnFile() (field string, ok bool) {
 	return f.Field, true
 }
 
-// addHolder adds the annotations that are no attributes of the item, because it has too many. It adds their holder only
-// if that cannot be read.
+// addHolder adds the annotations that are no attributes of the item, because it has too many. It adds their holder
+// only if that cannot be read.
 func (r *stateReader) addHolder(holder Attribute, digest uint64) {
 	isAttribute := map[string]bool{}
 	for _, a := range r.item.Attributes {

@@ -49,7 +49,8 @@ func (f File) isText() bool {
 	return isString && strings.HasPrefix(f.MediaType, "text/")
 }
 
-// file describes a file. A blob or a chain of chunks is not read: the transaction that wrote it stands for its content.
+// file describes a file. A blob or a chain of chunks is not read: the transaction that wrote it stands for its
+// content.
 func (c *copier) file(f File) changes.Value {
 	v := changes.Value{Shape: changes.File, Exact: fmt.Sprint(f.Size), Content: digestOf(f.data)}
 	if _, isString := f.data.Size(); isString {

@@ -13,8 +13,8 @@ const (
 	MaxShown    = 16 << 10 // of all segments; the last change may exceed it
 )
 
-// Shorten leaves out the unchanged text that is far from a change. isCut reports that it has left out changed text too.
-// With their omitted bytes, the segments still cover both texts.
+// Shorten leaves out the unchanged text that is far from a change. isCut reports that it has left out changed text
+// too. With their omitted bytes, the segments still cover both texts.
 func Shorten(segments []Segment) (shown []Segment, isCut bool) {
 	size := 0
 	for i, s := range segments {

@@ -3,9 +3,9 @@
 //	segments := worddiff.Compare("a red car", "a blue car") // "a ", removed "red", added "blue", " car"
 //	shown, isCut := worddiff.Shorten(segments)
 //
-// The result depends on the texts alone, and the time is about linear in their size. After very many edits, the changed
-// segments may be longer than necessary. Words are those of Unicode's annex 29: each Chinese character is one, and a
-// combining mark stays with its letter.
+// The result depends on the texts alone, and the time is about linear in their size. After very many edits, the
+// changed segments may be longer than necessary. Words are those of Unicode's annex 29: each Chinese character is one,
+// and a combining mark stays with its letter.
 package worddiff
 
 import (
