@@ -149,7 +149,8 @@ func newAddonSite(t *testing.T) *site {
 		object(adapterRegistry, "site\nAdapterRegistry", dict{"_adapters", adapterTable, "_subscribers", nil}),
 		mapping(adapterTable, global(markerClass), 1),
 		item(intids, "refs", intidTree), smallTree(intidTree, 7, asForm(leakedForm), 8, form),
-		object(historiesStorage, "Products.CMFEditions.ZVCStorageTool\nZVCStorageTool", dict{"zvc_repo", versionData}),
+		object(historiesStorage, "Products.CMFEditions.ZVCStorageTool\nZVCStorageTool",
+			dict{"zvc_repo", versionData}),
 		object(versionData, "Products.CMFEditions.ArchivistTool\nObjectData", dict{"object", asForm(versionCopy)}),
 		formRecord(versionCopy, "form"), formRecord(form, "form"), formRecord(leakedForm, "leaked"),
 		formRecord(deletedForm, "deleted"), smallTree(annotations, "key", dict{"schema", global(markerClass)}),
@@ -315,6 +316,21 @@ func TestTheCountIsCompletePastTheLimitOfTheRows(t *testing.T) {
 	uses = s.findClass("site.Item", "")
 	assert.Len(t, uses.Rows, classes.MaxRecords)
 	assert.Equal(t, uses.Total.Records-classes.MaxRecords, uses.Unlisted)
+}
+
+func TestClassesPastTheirLimitAreCountedTogether(t *testing.T) {
+	const limit = 20_000
+	var named tuple
+	for i := range limit + 5 {
+		named = append(named, global(fmt.Sprint("addon\nC", i)))
+	}
+	s := newSite(t)
+	s.commit("editor", item(page, "classes", named))
+
+	uses := s.findClass("addon", "")
+	require.Len(t, uses.Classes, limit+1)
+	assert.Equal(t, classes.Count{Class: "(others)", Records: 1, Content: 1}, uses.Classes[0])
+	assert.Len(t, uses.Rows, classes.MaxRows)
 }
 
 func TestALongWayToAClassIsShortened(t *testing.T) {

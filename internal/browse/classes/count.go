@@ -5,6 +5,7 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strings"
 
 	"zodbrepl/internal/browse/graph"
 )
@@ -64,7 +65,7 @@ func (t tally) add(list string, n byUse) {
 
 func (t tally) of(class string) *Count {
 	if t[class] == nil {
-		own := string([]byte(class)) // so that the count does not keep the whole list in memory
+		own := strings.Clone(class) // so that the count does not keep the whole list in memory
 		t[own] = &Count{Class: own}
 	}
 	return t[class]

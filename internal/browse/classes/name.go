@@ -49,7 +49,7 @@ func ParseName(typed string) (Name, error) {
 		}
 	}
 	return Name{}, fault.New(fault.Usage, "%.200q is not the name of a class", typed).
-		Remedy("give a dotted name or its beginning, such as collective.example.interfaces.IMarker or collective.example")
+		Remedy("give a dotted name or its beginning, such as collective.example.IMarker or collective.example")
 }
 
 // read returns the zero Name if the text does not have this form.

@@ -13,8 +13,9 @@ func TestANameIsReadAsPeoplePasteIt(t *testing.T) {
 	for want, all := range map[Name][]string{
 		{"a.b.C", false}: {"a.b.C", " a.b.C\n", "'a.b.C'", `"a.b.C"`, "`a.b.C`", "“a.b.C”", "a.b C", "a.b:C", "a.b\nC",
 			"'a.b C'", "a.b.C*"},
-		{"a.b.C", true}: {"a.b.C.", "<class 'a.b.C'>", "<type 'a.b.C'>", "<InterfaceClass a.b.C>", "<SchemaClass a.b.C>",
-			"<implementedBy a.b.C>", "module 'a.b' has no attribute 'C'", "('a.b', 'C')", "(u'a.b', u'C')",
+		{"a.b.C", true}: {"a.b.C.", "<class 'a.b.C'>", "<type 'a.b.C'>", "<InterfaceClass a.b.C>",
+			"<SchemaClass a.b.C>", "<implementedBy a.b.C>", "module 'a.b' has no attribute 'C'", "('a.b', 'C')",
+			"(u'a.b', u'C')",
 			"AttributeError: module 'a.b' has no attribute 'C': 12", `<persistent broken a.b.C instance b'\x00\x2a'>`,
 			"<broken a.b.C instance>", "<a.b.C object at 0x7f>", "<class a.b.C at 0x7f>",
 			"Can't get attribute 'C' on <module 'a.b' from '/srv/a/b.py'>",
@@ -33,8 +34,8 @@ func TestANameIsReadAsPeoplePasteIt(t *testing.T) {
 }
 
 func TestATextWithoutANameIsRefused(t *testing.T) {
-	for _, typed := range []string{"", " ", ".", "*", "''", "<class ''>", "a b c", "a.b\x1b[2J", "a.b\xff", "/Plone/news",
-		"a..b", "KeyError: 'a.b'", "POSKeyError: 0x2a"} {
+	for _, typed := range []string{"", " ", ".", "*", "''", "<class ''>", "a b c", "a.b\x1b[2J", "a.b\xff",
+		"/Plone/news", "a..b", "KeyError: 'a.b'", "POSKeyError: 0x2a"} {
 		_, err := ParseName(typed)
 		require.ErrorIs(t, err, fault.Usage, "%q", typed)
 	}

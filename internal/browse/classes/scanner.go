@@ -14,8 +14,10 @@ import (
 // scanner finds the classes of one record after another. It is for one goroutine.
 type scanner struct {
 	name Name
-	// matching and similar have the classes of the last record, each with a line feed after it.
+	// matching and similar have the classes of the last record, each with a line feed after it. similar leaves out
+	// most of those that an earlier record had.
 	matching, similar []byte
+	wasSimilar        map[string]bool
 
 	foldedName, foldedLast []byte
 	isClassName            bool // the last part of the name begins with a capital letter
@@ -25,7 +27,7 @@ type scanner struct {
 func newScanner(name Name) *scanner {
 	last := name.Text[strings.LastIndexByte(name.Text, '.')+1:]
 	return &scanner{name: name, foldedName: fold(nil, []byte(name.Text)), foldedLast: fold(nil, []byte(last)),
-		isClassName: last[0] >= 'A' && last[0] <= 'Z'}
+		isClassName: last[0] >= 'A' && last[0] <= 'Z', wasSimilar: map[string]bool{}}
 }
 
 // errExtension is the error about a record whose classes only the site's Python knows.
@@ -55,8 +57,16 @@ func (s *scanner) scan(r graph.Record, wantsSimilar bool) (err error) {
 func (s *scanner) add(class []byte, wantsSimilar bool) {
 	if s.name.matches(class) {
 		s.matching = appendClass(s.matching, class)
-	} else if wantsSimilar && s.isSimilar(class) {
-		s.similar = appendClass(s.similar, class)
+		return
+	}
+	if !wantsSimilar || !s.isSimilar(class) || s.wasSimilar[string(class)] {
+		return
+	}
+
+	const maxRemembered = 1000
+	s.similar = appendClass(s.similar, class)
+	if len(s.wasSimilar) < maxRemembered && len(class) <= maxClass {
+		s.wasSimilar[string(class)] = true
 	}
 }
 

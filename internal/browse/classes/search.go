@@ -89,7 +89,8 @@ func (s *Search) note(slot graph.Slot, r graph.Record) {
 		s.listOf[slot] = notKept
 	case len(scanner.matching) > 0:
 		s.listOf[slot] = s.number(scanner.matching)
-	case len(scanner.similar) > 0:
+	}
+	if len(scanner.similar) > 0 {
 		s.noteSimilar(scanner.similar)
 	}
 }
@@ -142,7 +143,10 @@ func (s *Search) noteSimilar(list []byte) {
 
 // splitList returns each class of a list of a scanner once.
 func splitList(list string) []string {
-	all := strings.Split(graph.Text(strings.TrimSuffix(list, "\n")), "\n")
+	var all []string
+	for line := range strings.Lines(list) {
+		all = append(all, graph.Text(strings.TrimSuffix(line, "\n")))
+	}
 	slices.Sort(all)
 	return slices.Compact(all)
 }

@@ -81,7 +81,7 @@ func isRegistry(r graph.Record) bool {
 		_, ok := contents.Whole.Item(attribute)
 		return ok
 	}
-	return has("_utility_registrations") && has("_subscription_registrations") || has("_adapters") && has("_subscribers")
+	return has("_utility_registrations") || has("_adapters") && has("_subscribers")
 }
 
 // The turns in which objects claim the parts to which they lead. The first two are those of the items below the path.

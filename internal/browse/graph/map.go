@@ -67,8 +67,8 @@ type MapOptions struct {
 	// Shared gets each item and holder with each member or holder of it that hangs on another. That is 0 for one that
 	// has no name or is missing, and if the first cannot be read. Optional.
 	Shared func(s, listed Slot)
-	// Turn delays the claims of an object: it gets only the parts that no object of an earlier turn leads to. The first
-	// turn is 0, and that of a site at least 1. It is called after Each, when all items have their place. Optional.
+	// Turn delays the claims of an object: it gets only the parts that no object of an earlier turn leads to. The
+	// first turn is 0, and that of a site at least 1. It is called when all items have their place. Optional.
 	Turn func(m *Map, s Slot) int
 	// Unread gets each reachable object that cannot be read. Others may be reachable through it. Optional.
 	Unread   func(filestorage.OID, error)

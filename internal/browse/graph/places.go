@@ -262,7 +262,8 @@ func (w *placeWalk) object(o *pickle.Object) {
 // isDeclaration reports whether a class is that of the attribute __provides__, in which alsoProvides keeps interfaces.
 func isDeclaration(class pickle.Global) bool {
 	switch class {
-	case "zope.interface.declarations.Provides", "zope.interface.declarations.ProvidesClass", "zope.interface.Provides":
+	case "zope.interface.declarations.Provides", "zope.interface.declarations.ProvidesClass",
+		"zope.interface.Provides":
 		return true
 	}
 	return false

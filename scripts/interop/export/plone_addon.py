@@ -47,7 +47,7 @@ def clean(site: Any) -> None:
     del IAnnotations(forms["annotated"])["example.schema"]
     intids = getUtility(IIntIds)
     for number, reference in list(intids.refs.items()):
-        if reference.path.endswith("/forms/leaked"):
+        if reference.path == "/Plone/forms/leaked":
             del intids.ids[reference], intids.refs[number]
     site.portal_setup.runAllImportStepsFromProfile("profile-collective.easyform:uninstall")
 

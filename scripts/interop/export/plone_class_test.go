@@ -100,7 +100,8 @@ func TestTheUsesOfARemovedAddOnAreThoseThatZodbverifyReports(t *testing.T) {
 		assert.NotEqual(t, "/Plone/forms/mention", row.Path, "its description only has the name")
 		run(t, binary, "show", row.Path, "-f", data)
 		if row.VersionOf != nil {
-			assert.Equal(t, "/Plone/forms/thanks", ask[browse.Object](t, "show", row.VersionOf.UID, "-f", data).Answer.Path)
+			item := ask[browse.Object](t, "show", row.VersionOf.UID, "-f", data)
+			assert.Equal(t, "/Plone/forms/thanks", item.Answer.Path)
 		}
 	}
 

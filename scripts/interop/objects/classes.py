@@ -32,7 +32,7 @@ class Anything(object):  # noqa: UP004
 
 def unpickler(find_class, load, data):
     # type: (object, object, bytes) -> pickle.Unpickler
-    if sys.version_info.major == 2:
+    if str is bytes:  # Python 2
         return PersistentUnpickler(find_class, load, io.BytesIO(data))
     methods = {"find_class": staticmethod(find_class), "persistent_load": staticmethod(load)}
     return type("Unpickler", (pickle.Unpickler,), methods)(io.BytesIO(data))
