@@ -90,11 +90,30 @@ type memberOf struct {
 }
 
 func (m memberOf) locate(w *Walk) (*Location, error) {
+	if m.Name == "" {
+		return m.locateUnnamed(w)
+	}
 	child, _, err := w.child(referenceTo(m.container), []any{m.key})
 	if oid, ok := child.Strong(); !ok || oid != m.OID {
 		return nil, err
 	}
 	return &Location{}, err
+}
+
+// locateUnnamed reads all entries of the container, because a key that is no name cannot be looked up.
+func (m memberOf) locateUnnamed(w *Walk) (at *Location, _ error) {
+	collections, err := w.collections(referenceTo(m.container))
+	for i := 0; i < len(collections) && at == nil && err == nil; i++ {
+		err = w.Entries(collections[i], nil, func(key any, child Value) bool {
+			_, isName := nameOf(key)
+			oid, refers := child.Strong()
+			if !isName && refers && oid == m.OID {
+				at = &Location{}
+			}
+			return at == nil
+		})
+	}
+	return at, err
 }
 
 // WrittenMembers calls each with the members in the records of a transaction of the view.
