@@ -45,7 +45,7 @@ func TestAnOIDThatIsGivenOutAgainIsAnotherItem(t *testing.T) {
 func TestAnItemThatIsEditedAndMovedStaysTheSame(t *testing.T) {
 	for name, c := range map[string]struct {
 		old, edited fixtures.Record
-		isBackedUp  bool // before the pack
+		isAfterPack bool // else no backup has the edit as it was committed
 	}{
 		"it gets a UID":           {item(free), item(free, "_plone.uuid", "a"), true},
 		"it gets a UID in a gap":  {item(free), item(free, "_plone.uuid", "a"), false},
@@ -59,11 +59,13 @@ func TestAnItemThatIsEditedAndMovedStaysTheSame(t *testing.T) {
 			s := newSite(t)
 			s.commit("first", smallTree(newsTree, "a.pdf", pdf, "old", free, "page", page), c.old)
 			s.backup()
-			s.commit("second", smallTree(newsTree, "a.pdf", pdf, "new", free, "page", page), c.edited)
-			if c.isBackedUp {
-				s.backup()
+			if c.isAfterPack {
+				s.pack()
 			}
-			s.pack()
+			s.commit("second", smallTree(newsTree, "a.pdf", pdf, "new", free, "page", page), c.edited)
+			if !c.isAfterPack {
+				s.pack()
+			}
 
 			rows, _ := s.removed("/")
 			require.Empty(t, rows)
