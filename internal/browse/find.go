@@ -133,7 +133,7 @@ func (s *finder) endFile(ctx context.Context) (more bool, err error) {
 func toolsLast(a, b Match) int {
 	switch {
 	case a.IsTool == b.IsTool:
-		return cmp.Compare(a.Path, b.Path)
+		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.OID, b.OID))
 	case a.IsTool:
 		return 1
 	}

@@ -107,7 +107,8 @@ func (s *removals) endFile(context.Context) (more bool, err error) {
 // newest returns the last removals, and forgets the others.
 func (s *removals) newest() (all []Removal) {
 	ids := slices.SortedFunc(maps.Keys(s.all), func(a, b itemKey) int {
-		return cmp.Or(cmp.Compare(s.all[b].LastTID, s.all[a].LastTID), cmp.Compare(s.all[a].Path, s.all[b].Path))
+		return cmp.Or(cmp.Compare(s.all[b].LastTID, s.all[a].LastTID), cmp.Compare(s.all[a].Path, s.all[b].Path),
+			cmp.Compare(a.oid, b.oid), cmp.Compare(a.generation, b.generation))
 	})
 	for _, id := range ids {
 		if len(all) < maxRemovals {

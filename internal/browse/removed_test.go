@@ -1,11 +1,13 @@
 package browse
 
 import (
+	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
+	"zodbrepl/restore/restoretest"
 )
 
 func TestAnOIDThatIsGivenOutAgainIsAnotherItem(t *testing.T) {
@@ -74,6 +76,30 @@ func TestAnItemThatIsEditedAndMovedStaysTheSame(t *testing.T) {
 			require.Len(t, o.Revisions, 2)
 		})
 	}
+}
+
+func TestAnItemThatIsRemovedAgainAfterARollbackIsListedOnce(t *testing.T) {
+	s := newSite(t)
+	s.commit("", document("Second"))
+	s.pack()
+	s.commit("", smallTree(newsTree, "a.pdf", pdf, "new", free, "page", page), item(free))
+	s.commit("", item(free, "title", "Edited"))
+	kept := s.Bytes()
+	s.pack() // the chain that is abandoned does not have the creation
+	s.commit("abandoned", smallTree(newsTree, "a.pdf", pdf, "page", page))
+	s.backup()
+
+	require.NoError(t, s.G.Close())
+	require.NoError(t, os.WriteFile(s.G.Path(), kept, 0o600))
+	g, err := fixtures.Open(s.G.Path(), fixtures.Options{NoSync: true, Now: s.Now})
+	require.NoError(t, err)
+	defer g.Close()
+	s.G = g
+	s.Backup(restoretest.Replaced)
+	s.commit("again", smallTree(newsTree, "a.pdf", pdf, "page", page))
+
+	rows, _ := s.removed("/")
+	require.Equal(t, []string{`/Plone/news/new by "again" moved false`}, rows)
 }
 
 func TestAFolderThatWasMovedIsSearchedInItsLastState(t *testing.T) {

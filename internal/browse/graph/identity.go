@@ -49,6 +49,8 @@ func (v View) Compare(x Value, other Identity) (Likeness, Identity) {
 		return Same, own
 	case own.UID != 0 && other.UID != 0, own.Class != other.Class:
 		return Other, own
+	case other.First < own.First: // the other had the oid already, so it has not got it from this one
+		return Same, own
 	}
 	return Alike, own
 }
