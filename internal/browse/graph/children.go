@@ -171,25 +171,3 @@ func (w *Walk) named(collection Value, each func(string, Value)) error {
 		return true
 	})
 }
-
-// contents is children for an object of Zope: only those that it lists as a folder, not its other attributes.
-func (w *Walk) contents(container Value, each func(name string, child Value)) error {
-	x, err := w.Follow(container)
-	if err != nil {
-		return err
-	}
-	listed := x.Listed()
-	err = w.named(x, func(name string, child Value) {
-		if listed[name] {
-			each(name, child)
-		}
-	})
-	tree, ok := x.Item("_tree")
-	if err != nil || !ok {
-		return err
-	}
-	if tree, err = w.Follow(tree); err != nil {
-		return err
-	}
-	return w.named(tree, each)
-}

@@ -198,14 +198,15 @@ func (n *Name) findNearer(ctx context.Context, v View, sites []string, a address
 // sites returns the paths of the sites in Zope's root folder that can be read.
 func (v View) sites(ctx context.Context) (paths []string) {
 	w := v.Walk(ctx)
-	application, top, _ := w.top()
+	_, top, _ := w.top()
 	if top == nil || !top.IsZope {
 		return nil
 	}
-	_ = w.contents(application, func(name string, child Value) {
-		if x, _ := w.Follow(child); x.IsSite() {
-			paths = append(paths, "/"+name)
+	members, _ := v.list(ctx, top.OID, true)
+	for _, m := range members {
+		if x, _ := w.Object(m.OID); x.IsSite() {
+			paths = append(paths, "/"+m.Path)
 		}
-	})
+	}
 	return paths
 }

@@ -287,16 +287,16 @@ func (o OID) locate(w *Walk) (*Location, error) {
 		return nil, err
 	}
 	at := &Location{Step: Step{OID: n.OID}}
-	x, top, err := w.top()
+	_, top, err := w.top()
 	if top == nil || err != nil || n.OID == 0 {
 		return at, w.ctx.Err() // an oid is the way to an object where the root is damaged
 	}
 	at.IsZope, at.Parents = top.IsZope, append(top.Parents, top.Step)
 	if top.IsZope && n.OID != top.OID {
-		_ = w.contents(x, func(name string, child Value) {
-			r, _ := child.Reference()
-			at.Parents = append(at.Parents, Step{r.OID, Join("/", name)})
-		})
+		members, _ := w.list(w.ctx, top.OID, true)
+		for _, m := range members {
+			at.Parents = append(at.Parents, Step{m.OID, Join("/", m.Path)})
+		}
 	}
 	parent, _ := n.whole().Item("__parent__")
 	if r, ok := parent.Reference(); ok && r.IsStrong() {

@@ -1,7 +1,9 @@
 package graph
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -9,7 +11,7 @@ import (
 	"zodbrepl/filestorage"
 )
 
-// Removed returns the objects that are children of a container in an earlier view, and no longer in this one. It
+// Removed returns the objects that are members of a container in an earlier view, and no longer in this one. It
 // looks at the location and everything in it, but not into the objects that it returns. One that has only moved to
 // another of these containers is not removed.
 func (v View) Removed(ctx context.Context, since *Found) (removed []Location, err error) {
@@ -64,19 +66,18 @@ func (v View) Removed(ctx context.Context, since *Found) (removed []Location, er
 	return removed, nil
 }
 
-// list returns the children of an object, each with its name in the place of a path.
-func (v View) list(ctx context.Context, oid filestorage.OID, isZope bool) (children []Step, err error) {
-	w := &Walk{View: v, ctx: ctx}
-	each := func(name string, child Value) {
-		r, _ := child.Reference()
-		children = append(children, Step{r.OID, name})
+// list returns the members that have their path in an object, each with its name in the place of that path. After an
+// error it returns those that it has read.
+func (v View) list(ctx context.Context, oid filestorage.OID, isZope bool) (members []Step, _ error) {
+	for m, err := range v.Members(ctx, oid, isZope) {
+		if err != nil {
+			return members, err
+		}
+		if v.Contains(ctx, oid, m, isZope) {
+			members = append(members, Step{m.OID, cmp.Or(m.Name, fmt.Sprintf("oid-%x", uint64(m.OID)))})
+		}
 	}
-	if isZope {
-		err = w.contents(referenceTo(oid), each)
-	} else {
-		err = w.children(referenceTo(oid), each)
-	}
-	return children, err
+	return members, nil
 }
 
 // MovedTo returns the path to which the removal has moved the object, or one of its containers; "" if there is none.
