@@ -4,9 +4,9 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/chainqueue"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
 )
@@ -41,6 +42,8 @@ type SnapshotOptions struct {
 	Beside *filestorage.File
 	// Others, unless it is nil, adds the chains of other copies to the earlier ones. Source may be nil then.
 	Others catalog.OtherCopies
+	// Needs are those of the searches of this module, which skip more chains. Other programs leave it nil.
+	Needs *chainqueue.Needs
 }
 
 // Snapshot is a verified Data.fs of a repository, without blobs, in a temporary file.
@@ -53,7 +56,9 @@ type Snapshot struct {
 	// Damage is the error about a chain that was made of a damaged Data.fs; nil: none is known.
 	Damage error
 
-	r *recovery
+	r       *recovery
+	lease   *repository.Lease
+	scratch *os.File
 }
 
 // Snapshots calls use with the Data.fs of a moment. For the newest moment it continues with the end of each earlier
@@ -61,17 +66,24 @@ type Snapshot struct {
 // is valid, and prune keeps its chain, until use returns.
 //
 // The errors are those of use and of Recover, and one that matches unix.ENOSPC if Scratch has too little space.
-func Snapshots(ctx context.Context, o SnapshotOptions, use func(*Snapshot) (more bool, err error)) (err error) {
+func Snapshots(ctx context.Context, o SnapshotOptions, use func(*Snapshot) (more bool, err error)) error {
 	if o.Source != nil && isRepository(o.Source, o.Scratch) {
 		return fault.New(fault.Usage, "the scratch directory %s is the repository itself", o.Scratch)
 	}
-	s := &chainSearch{SnapshotOptions: o, use: use}
-	s.Seen = cmp.Or(o.Seen, &Seen{})
-	err = s.run(ctx)
-	if before, ok := errors.AsType[*replacedError](err); ok {
-		before.warn(s.own.Log)
-		o.At = MomentAt(before.had)
-		return Snapshots(ctx, o, use)
+	s := newChainSearch(o)
+	defer func() { s.current.close() }()
+
+	snapshot, err := s.first(ctx)
+	for snapshot != nil {
+		more, failed := use(snapshot)
+		if failed != nil {
+			return snapshot.lease.Explain(ctx, failed)
+		}
+		s.Seen.add(snapshot.r.increments...)
+		if !more {
+			return nil
+		}
+		snapshot, err = s.next(ctx)
 	}
 	return err
 }
@@ -110,41 +122,62 @@ func continues(f *filestorage.File, chain []repository.Increment) bool {
 	return holds
 }
 
-// snapshot recovers the chosen increments, and calls use.
-func (r *recovery) snapshot(ctx context.Context, o SnapshotOptions, use func(*Snapshot) error) (err error) {
-	lease := repository.NewLease(r.Source, r.increments...)
-	defer lease.Release()
-	if r.chain[0].Stamp != r.catalog.Newest().Stamp {
-		lease.Renew(ctx) // the next prune may remove it
+// recover makes the chosen increments of a recovery the current snapshot.
+func (s *chainSearch) recover(ctx context.Context, r *recovery) (*Snapshot, error) {
+	s.current = &Snapshot{Source: r.Source, Chain: r.chain[0].Stamp, Index: &filestorage.Index{}, r: r,
+		lease: repository.NewLease(r.Source, r.increments...)}
+	if s.current.Chain != r.catalog.Newest().Stamp {
+		s.current.lease.Renew(ctx) // the next prune may remove it
 	}
+	if err := s.current.fill(ctx, s.SnapshotOptions); err != nil {
+		s.current.close()
+		return nil, err
+	}
+	return s.current, nil
+}
+
+// fill writes the Data.fs into the scratch directory, and opens it.
+func (s *Snapshot) fill(ctx context.Context, o SnapshotOptions) (err error) {
 	unusable := func(err error) error { return unusableScratch(o.Scratch, err).Keeping("nothing was written") }
-	s := &Snapshot{Source: r.Source, Chain: r.chain[0].Stamp, Index: &filestorage.Index{}, r: r}
-	size := r.increments[len(r.increments)-1].End
+	size := s.r.increments[len(s.r.increments)-1].End
 	if err := durable.RequireSpace(o.Scratch, size, fmt.Sprintf("the chain %s", s.Chain)); err != nil {
 		return unusable(err)
 	}
 	if o.Announce != nil {
 		o.Announce(s.Chain, size)
 	}
-	f, err := durable.CreateUnnamed(o.Scratch)
+	s.scratch, err = durable.CreateUnnamed(o.Scratch)
 	if err != nil {
 		return unusable(err)
 	}
-	defer f.Close()
-	buffered := bufio.NewWriterSize(f, 256<<10) // no fsync: where memory suffices, the file never reaches the disk
+
+	// No fsync: where memory suffices, the file never reaches the disk.
+	buffered := bufio.NewWriterSize(s.scratch, 256<<10)
 	into := &streams.Sink{W: buffered}
-	ext, err := r.copyTo(ctx, into, s.Index)
+	ext, err := s.r.copyTo(ctx, into, s.Index)
 	if failed := cmp.Or(into.Err, buffered.Flush()); failed != nil {
 		return unusable(failed)
 	}
-	if s.End, s.Damage = ext.End, r.inherited(); err == nil {
-		s.File, err = filestorage.NewFile(filestorage.OSFile{File: f}, fmt.Sprintf("the chain %s of %s", s.Chain,
-			r.Source))
+	if err != nil {
+		return s.lease.Explain(ctx, err)
 	}
-	if err == nil {
-		err = use(s)
+
+	s.End, s.Damage = ext.End, s.r.inherited()
+	name := fmt.Sprintf("the chain %s of %s", s.Chain, s.Source)
+	s.File, err = filestorage.NewFile(filestorage.OSFile{File: s.scratch}, name)
+	return err
+}
+
+// close frees the scratch space and the chain. s may be nil, or closed.
+func (s *Snapshot) close() {
+	if s == nil || s.lease == nil {
+		return
 	}
-	return lease.Explain(ctx, err)
+	if s.scratch != nil {
+		s.scratch.Close()
+	}
+	s.lease.Release()
+	s.lease = nil
 }
 
 // Describe adds to sorted blobs what the repository records of their content. It reads lists, and no blob. The state

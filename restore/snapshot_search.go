@@ -7,195 +7,231 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/chainqueue"
 )
 
-// chainSearch is one call of Snapshots. It reads the chains of all copies in one order, the newest first: after a
-// failover and back, the chains of two copies alternate.
+// chainSearch is one call of Snapshots. It recovers the chain of the moment, and then those that its queue selects.
 type chainSearch struct {
 	SnapshotOptions
-	use func(*Snapshot) (more bool, err error)
+	queue  *chainqueue.Queue
+	copies []*recovery // by their numbers in the queue
 
-	own       *recovery        // of Source
-	chosen    repository.Stamp // the chain of the moment; "": Source has none
-	queue     []queuedChain
-	hasOthers bool // the queue has got the chains of the other copies
-	isDone    bool // use has returned false or an error
+	// primary reads Source, or the copy that takes its place. A failure of any other copy does not end the search.
+	primary    *recovery
+	failure    error            // why Source has no chain of the moment
+	chosen     repository.Stamp // the chain of the moment; "": there is none
+	isComplete bool             // the queue has got the chains of the other copies
+	current    *Snapshot        // the last one
+
+	// The part of the last announcement that is still to be read.
+	isAnnounced bool
+	chainsLeft  int
+	bytesLeft   int64
 }
 
-// queuedChain is a chain with the recovery that reads its copy.
-type queuedChain struct {
-	repository.Chain
-	from *recovery
+func newChainSearch(o SnapshotOptions) *chainSearch {
+	o.Seen = cmp.Or(o.Seen, &Seen{})
+	o.Needs = cmp.Or(o.Needs, &chainqueue.Needs{})
+	return &chainSearch{SnapshotOptions: o, queue: chainqueue.New(o.Needs)}
 }
 
-// lastEntry returns the name of the newest entry of the chain, zero if it has none.
-func (c queuedChain) lastEntry() history.Name {
-	for _, inc := range slices.Backward(c.Increments) {
-		if inc.Entry != nil {
-			return inc.Entry.Name
-		}
-	}
-	return history.Name{}
-}
-
-func (s *chainSearch) recoveryOf(source backend.Source) *recovery {
-	return newRecovery(RecoverOptions{Source: source, At: s.At, Jobs: s.Jobs, Log: s.Log, Progress: s.Progress},
+func (s *chainSearch) recoveryOf(source backend.Source, at Moment) *recovery {
+	return newRecovery(RecoverOptions{Source: source, At: at, Jobs: s.Jobs, Log: s.Log, Progress: s.Progress},
 		s.Scratch)
 }
 
-func (s *chainSearch) run(ctx context.Context) error {
-	if s.Source == nil {
-		return s.readQueue(ctx)
+// first returns the first snapshot, nil if there is none.
+func (s *chainSearch) first(ctx context.Context) (*Snapshot, error) {
+	if s.Source != nil {
+		snapshot, err := s.ofMoment(ctx)
+		if snapshot != nil || err != nil {
+			return snapshot, err
+		}
 	}
 
-	s.own = s.recoveryOf(s.Source)
-	if err := s.own.choose(ctx); err != nil {
-		return s.withoutOwn(ctx, err)
+	s.completeQueue(ctx)
+	return s.fromQueue(ctx)
+}
+
+// ofMoment returns the chain of Source that has the moment, and enqueues the earlier ones. It returns nil if the
+// caller has had those transactions, or if the other copies take the place of Source.
+func (s *chainSearch) ofMoment(ctx context.Context) (*Snapshot, error) {
+	own := s.recoveryOf(s.Source, s.At)
+	if err := own.choose(ctx); err != nil {
+		if s.Others == nil || s.Beside == nil && !s.Needs.AcceptsAnyCopy || ctx.Err() != nil {
+			return nil, err
+		}
+		s.failure = err
+		return nil, nil
 	}
 
-	s.chosen = s.own.chain[0].Stamp
-	chains := s.own.catalog.Chains
+	var snapshot *Snapshot
+	var err error
+	if !s.isBeside(own.increments) && !s.Seen.has(own.increments[len(own.increments)-1]) {
+		snapshot, err = s.recover(ctx, own)
+	}
+	if before, ok := errors.AsType[*replacedError](err); ok {
+		before.warn(own.Log)
+		s.At = MomentAt(before.had)
+		return s.ofMoment(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	s.primary, s.chosen = own, own.chain[0].Stamp
+	own.At.Exact = false // an earlier chain ends before the moment
+	own.plan.Ended = 0
+	chains := own.catalog.Chains
 	i := slices.IndexFunc(chains, func(c repository.Chain) bool { return c.Stamp == s.chosen })
 	if s.Earlier && i >= 0 {
-		s.enqueue(s.own, chains[:i])
+		s.enqueue(own, chains[:i])
 	} else if s.At.TID == 0 {
-		s.enqueue(s.own, chains[:len(chains)-1])
+		s.enqueue(own, chains[:len(chains)-1])
 	}
-
-	if err := s.read(ctx, s.own); err != nil {
-		return err
-	}
-	return s.readQueue(ctx)
+	return snapshot, nil
 }
 
-// withoutOwn continues from a Data.fs in the other copies, after Source has failed.
-func (s *chainSearch) withoutOwn(ctx context.Context, failure error) error {
-	if s.Beside == nil || s.Others == nil {
-		return failure
-	}
-	if err := s.readQueue(ctx); err != nil || !s.isDone {
-		return cmp.Or(err, failure)
-	}
-	if !errors.Is(failure, ErrMomentMissing) {
-		s.Others.Failed(s.Source, failure)
-	}
-	return nil
+// isBeside reports whether the caller's Data.fs begins with a chain.
+func (s *chainSearch) isBeside(chain []repository.Increment) bool {
+	return s.Beside != nil && continues(s.Beside, chain)
 }
 
-// enqueue merges the chains of a copy, which begin with the oldest, into the queue. Of two copies of one chain,
-// the one with the later entry comes first, or else the one that was there.
 func (s *chainSearch) enqueue(from *recovery, chains []repository.Chain) {
-	next := 0
-	for _, chain := range slices.Backward(chains) {
-		c := queuedChain{chain, from}
-		for ; next < len(s.queue); next++ {
-			queued := s.queue[next]
-			if cmp.Or(cmp.Compare(c.Stamp, queued.Stamp), c.lastEntry().Compare(queued.lastEntry())) > 0 {
-				break
-			}
-		}
-		s.queue = slices.Insert(s.queue, next, c)
-		next++
-	}
+	needed := slices.DeleteFunc(slices.Clone(chains), func(c repository.Chain) bool {
+		isAfterMoment := from != s.primary && s.At.TID != 0 && s.chosen != "" && c.Stamp > s.chosen
+		return isAfterMoment || s.isBeside(c.Increments)
+	})
+	s.queue.Add(needed, len(s.copies))
+	s.copies = append(s.copies, from)
 }
 
-// enqueueOthers reads the catalogs of the other copies, once.
-func (s *chainSearch) enqueueOthers(ctx context.Context) {
-	if s.Others == nil || s.hasOthers || s.isDone {
+// completeQueue prepares the queue for its first use. No other copy is contacted before.
+func (s *chainSearch) completeQueue(ctx context.Context) {
+	if s.isComplete {
 		return
 	}
-	s.hasOthers = true
+	s.isComplete = true
 
-	isAfterMoment := func(c repository.Chain) bool { return s.At.TID != 0 && s.chosen != "" && c.Stamp > s.chosen }
-	for _, source := range s.Others.Open(ctx, s.Source) {
-		r := s.recoveryOf(source)
-		r.At = Moment{}
+	if s.Others != nil {
+		s.enqueueOthers(ctx)
+	}
+	if s.Beside != nil && s.Needs.SkipsOverlaps {
+		if committed, err := s.Beside.LastCommit(ctx); err == nil {
+			s.queue.Searched(ctx, s.Beside, committed.End)
+		}
+	}
+}
+
+// enqueueOthers reads the catalogs of the other copies. A Source that has failed is one of them: they may have the
+// files that it is missing.
+func (s *chainSearch) enqueueOthers(ctx context.Context) {
+	besides := s.Source
+	if s.failure != nil {
+		besides = nil
+	}
+	for _, source := range s.Others.Open(ctx, besides) {
+		r := s.recoveryOf(source, Moment{})
 		if err := r.choose(ctx); err == nil {
-			s.enqueue(r, slices.DeleteFunc(slices.Clone(r.catalog.Chains), isAfterMoment))
+			s.enqueue(r, r.catalog.Chains)
 		} else if !errors.Is(err, ErrMomentMissing) {
 			s.Others.Failed(source, err)
 		}
 	}
 }
 
-// readQueue reads chains until use has enough. It continues after a failure of another copy than Source.
-func (s *chainSearch) readQueue(ctx context.Context) error {
-	s.enqueueOthers(ctx)
-	s.announce()
-	for len(s.queue) > 0 && !s.isDone {
-		c := s.queue[0]
-		s.queue = s.queue[1:]
-		if s.Seen.has(c.Last()) {
-			continue
-		}
-
-		whole, err := c.from.catalog.Whole(ctx, c.Chain)
-		if err == nil {
-			c.from.chain, c.from.increments = whole.Increments, whole.Increments
-			err = s.read(ctx, c.from)
-		}
-		if err == nil {
-			continue
-		}
-		if c.from == s.own || s.isDone || ctx.Err() != nil {
-			return err
-		}
-
-		s.Others.Failed(c.from.Source, err)
-		if !fault.IsDamage(err) { // each further chain would fail too, perhaps after a timeout
-			s.queue = slices.DeleteFunc(s.queue, func(other queuedChain) bool { return other.from == c.from })
+// next closes the current snapshot, which was searched to its end, and returns the next one; nil: there is none.
+func (s *chainSearch) next(ctx context.Context) (*Snapshot, error) {
+	searched := s.current
+	s.completeQueue(ctx)
+	for c := range s.queue.All() {
+		if !catalog.IsJournal(c.Last()) && continues(searched.File, c.Increments) {
+			s.Seen.add(c.Last())
 		}
 	}
-	return nil
+	if searched.Damage == nil {
+		s.queue.Searched(ctx, searched.File, searched.End)
+	}
+	searched.close()
+	return s.fromQueue(ctx)
 }
 
-// announce tells how much of the queue is still to be read. A chain that several copies have counts once.
-func (s *chainSearch) announce() {
-	if s.isDone || s.AnnounceSearch == nil {
+// fromQueue recovers the next chain of the queue that can be read. It returns nil if there is none.
+func (s *chainSearch) fromQueue(ctx context.Context) (*Snapshot, error) {
+	for {
+		s.queue.Drop(func(c *chainqueue.Chain) bool { return s.Seen.has(c.Last()) })
+		c, isAhead := s.queue.Next()
+		if c == nil {
+			return nil, s.failure
+		}
+		from := s.copies[c.Copy]
+		if s.primary == nil && s.Beside == nil && s.Needs.AcceptsAnyCopy {
+			s.replaceSource(from)
+		}
+
+		whole, err := from.catalog.Whole(ctx, c.Chain)
+		if err == nil && whole.End() != c.End() { // it has a gap, so it may overlap less
+			*c = *chainqueue.NewChain(whole, c.Copy)
+			continue
+		}
+		var snapshot *Snapshot
+		if err == nil {
+			s.announce(c)
+			from.chain, from.increments = whole.Increments, whole.Increments
+			snapshot, err = s.recover(ctx, from)
+		}
+
+		switch {
+		case err == nil && (!isAhead || snapshot.Damage == nil):
+			s.queue.Take(c)
+			return snapshot, nil
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case isAhead && !errors.Is(err, fault.Unreachable): // the newer chains may make it needless
+			c.IsUnsound = true
+			s.current.close()
+		case from == s.primary:
+			return nil, err
+		default:
+			s.leaveOut(c, err)
+		}
+	}
+}
+
+// replaceSource makes another copy the primary one.
+func (s *chainSearch) replaceSource(with *recovery) {
+	s.primary = with
+	if s.failure != nil && with.Source.String() != s.Source.String() {
+		catalog.WarnOfReplacement(with.Log, s.Source, with.Source, s.failure)
+	}
+	s.failure = nil
+}
+
+// leaveOut continues without a chain of another copy that has failed. Unless that is damage, each further chain of the
+// copy would fail too, perhaps after a timeout.
+func (s *chainSearch) leaveOut(failed *chainqueue.Chain, err error) {
+	s.Others.Failed(s.copies[failed.Copy].Source, err)
+	s.queue.Drop(func(c *chainqueue.Chain) bool {
+		return c == failed || c.Copy == failed.Copy && !fault.IsDamage(err)
+	})
+}
+
+// announce tells how much the search is going to read, before it reads a chain of the queue. It tells that again if a
+// chain that was to be skipped proves to be needed.
+func (s *chainSearch) announce(next *chainqueue.Chain) {
+	isFirstFile := s.Beside == nil && s.current == nil && s.Needs.AcceptsAnyCopy
+	if s.AnnounceSearch == nil || isFirstFile || s.isAnnounced && *s.Needs == (chainqueue.Needs{}) {
 		return
 	}
 
-	sizes, total := map[repository.Stamp]int64{}, int64(0)
-	for _, c := range s.queue {
-		isKnown := s.Seen.has(c.Last()) || s.Beside != nil && continues(s.Beside, c.Increments)
-		if more := c.Last().End - sizes[c.Stamp]; more > 0 && !isKnown {
-			sizes[c.Stamp], total = c.Last().End, total+more
-		}
+	chains, size := s.queue.Forecast()
+	if chains > s.chainsLeft || size > s.bytesLeft {
+		s.AnnounceSearch(chains, size)
+		s.isAnnounced, s.chainsLeft, s.bytesLeft = true, chains, size
 	}
-	if len(sizes) > 0 {
-		s.AnnounceSearch(len(sizes), total)
-	}
-}
-
-// read calls use with the increments of a recovery, unless it has had their transactions.
-func (s *chainSearch) read(ctx context.Context, r *recovery) error {
-	if s.Beside != nil && continues(s.Beside, r.increments) {
-		s.Seen.add(r.increments...)
-		return nil
-	}
-	if s.Seen.has(r.increments[len(r.increments)-1]) {
-		return nil
-	}
-
-	return r.snapshot(ctx, s.SnapshotOptions, func(snapshot *Snapshot) error {
-		more, err := s.use(snapshot)
-		s.isDone = !more || err != nil
-		if err != nil {
-			return err
-		}
-
-		s.Seen.add(r.increments...)
-		s.enqueueOthers(ctx)
-		for _, c := range s.queue {
-			mayHaveMore := c.from != r && catalog.IsJournal(c.Last())
-			if !mayHaveMore && continues(snapshot.File, c.Increments) {
-				s.Seen.add(c.Last())
-			}
-		}
-		return nil
-	})
+	s.chainsLeft--
+	s.bytesLeft -= next.End()
 }

@@ -9,14 +9,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/copysearch"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/browse"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/moment"
-	"zodbrepl/restore"
 	"zodbrepl/restore/export"
 )
 
@@ -32,6 +30,10 @@ Without --at it takes the newest recovery point that has the object, and
 shows the transaction that removed it. It searches the chains from the newest
 to the oldest, also those of the other copies. Each chain is recovered
 without blobs to a temporary file in --scratch, if that has the free space.
+
+With a configuration, export also finds an object, a change or a removal that
+only the live Data.fs has yet. It verifies all that the backups have of that
+object, and says what it could not. -r or --at latest reads only the backups.
 
 PATH begins at the root's Application, or at the root if there is none. It
 leads through attributes, persistent mappings, BTrees and Plone's folders. If
@@ -83,14 +85,12 @@ func (o *exportOptions) Flags() []cli.Flag {
 
 // request returns what the options say about the object and the output.
 func (o *exportOptions) request() (e export.Options, err error) {
-	e = export.Options{Scratch: o.scratch, Blobs: o.Blobs, Output: o.output,
+	e = export.Options{Scratch: o.scratch, Output: o.output,
 		WithParents: o.withParents, CutParents: o.cutParents, SkipMissingBlobs: o.skipMissingBlobs, DryRun: o.DryRun,
 		Jobs: o.Jobs}
 	e.OID, err = o.object()
 	e.Path = o.path
 	switch {
-	case o.Repository == "" && o.Data == "":
-		return e, fault.New(fault.Usage, "export: --repository or --data is required")
 	case err != nil:
 		return e, err
 	case e.Path == "" && o.oid == "" && o.removedIn == "":
@@ -112,43 +112,36 @@ func runExport(ctx context.Context, o *exportOptions, out *ui.Console) error {
 	if err != nil {
 		return err
 	}
-	progress := o.NewProgress(out)
-	e.Log, e.Progress, e.Tell = out.Logger(), progress.Set, progress.Tell
+	hasMoment, isFileGiven := o.at != "", o.Data != ""
+	if e.RemovedIn != 0 {
+		o.at = moment.Value{TID: e.RemovedIn, Before: true}.String()
+	}
 	o.HasOneAttempt = o.skipMissingBlobs
-	others := copysearch.NewOthers(&o.Common, e.Log)
+	o.prefersBackups = true
+
+	progress := o.NewProgress(out)
 	var res export.Result
-	run := func(source backend.Place, at restore.Moment) (err error) {
-		defer progress.End()
-		if e.Source = source; o.at != "" {
-			e.At = &at
-		}
-		if source != nil {
-			e.Others = others
+	err = o.look(ctx, progress, true, func(r browse.Request) (err error) {
+		e.Source, e.Others, e.Data, e.Blobs = r.Repository, r.Others, r.Data, r.Blobs
+		e.Log, e.Progress, e.Tell = r.Log, r.Progress, r.Tell
+		if hasMoment {
+			e.At = &r.At
 		}
 		res, err = export.Run(ctx, e)
 		return err
-	}
-	switch {
-	case o.Data != "":
-		e.Data, e.Blobs = o.Data, cmp.Or(o.Blobs, o.blobsOfData())
-		err = o.withFile(ctx, out, run)
-	case e.RemovedIn != 0:
-		err = copysearch.WithValue(ctx, &o.Common, moment.Value{TID: e.RemovedIn, Before: true}, out, run)
-	case o.at != "":
-		err = copysearch.WithMoment(ctx, &o.Common, o.at, out, run)
-	default:
-		e.Seen = &restore.Seen{}
-		err = copysearch.FromAnyCopy(ctx, &o.Common, progress, run)
-	}
-	err = others.Finish(ctx, err)
+	})
 	if res.Objects == 0 {
 		return err
 	}
-	for _, note := range others.Unsearched() {
-		progress.Tell("note: " + note)
+
+	if e.Others != nil {
+		for _, note := range e.Others.Unsearched() {
+			progress.Tell("note: " + note)
+		}
 	}
 	if ext := filepath.Ext(o.output); ext != "" && ext != ".zexp" && !out.JSON {
 		progress.Tell("note: the output is a .zexp file for Zope; for a file or a text as itself, use zodbrepl dump")
 	}
-	return cmp.Or(out.Report(res, func(w io.Writer) { render.PrintExport(w, res, o.at == "") }), err)
+	how := render.ExportRequest{IsNewest: !hasMoment, IsFileGiven: isFileGiven}
+	return cmp.Or(out.Report(res, func(w io.Writer) { render.PrintExport(w, res, how) }), err)
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,12 +14,10 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
@@ -60,6 +57,8 @@ const defaultScratch = "/var/tmp"
 type objectOptions struct {
 	app.Common
 	path, oid, at, scratch, since string
+	// prefersBackups: the command begins with the backups, and reads the live Data.fs only for what they do not have.
+	prefersBackups bool
 }
 
 // objectFlags returns their flags around those of a command.
@@ -137,86 +136,30 @@ func (o *objectOptions) look(ctx context.Context, p *ui.StepProgress, isSearch b
 	if err != nil {
 		return err
 	}
-	others := copysearch.NewOthers(&o.Common, r.Log)
-	defer func() { err = others.Finish(ctx, err) }()
+	q := &inquiry{objectOptions: o, request: r, progress: p, question: ask,
+		others: copysearch.NewOthers(&o.Common, r.Log)}
+	defer func() { err = q.others.Finish(ctx, err) }()
 
-	isAsked := false
-	run := func(source backend.Place, at restore.Moment) error {
-		defer p.End()
-		if r.Repository, r.At, isAsked = source, at, true; at.TID != 0 && at.TID < r.Since {
-			return fault.New(fault.Usage, "%s: --since %q is after --at %q", o.Command, o.since, o.at)
-		}
-		if source != nil || o.Data == "" {
-			r.Others = others
-		}
-		return ask(r)
-	}
-	if r.Data = o.Data; o.Data == "" && !o.IsRepositoryTyped && app.IsRegularFile(o.DB.Configured.Data) {
-		r.Data = o.DB.Configured.Data
+	q.request.Data = o.Data
+	if o.Data == "" && !o.IsRepositoryTyped && app.IsRegularFile(o.DB.Configured.Data) {
+		q.request.Data = o.DB.Configured.Data
 	}
 	if o.Data != "" || o.Repository == "" {
-		if o.Data = r.Data; r.Data == "" {
-			return fault.New(fault.Usage, "%s: --repository or --data is required", o.Command)
-		}
-		r.Blobs, r.IsBlobsGuessed = cmp.Or(o.Blobs, o.blobsOfData()), o.Blobs == ""
-		return o.withFile(ctx, p.Out, run)
+		return q.inFile(ctx)
 	}
+
 	v, err := o.ReadMoment(ctx, o.at, p.Out)
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
+	case o.at == "" && q.request.Data != "" && !o.prefersBackups: // no other copy is asked unless it is needed
+		return copysearch.WithOwn(ctx, &o.Common, r.Log, q.ask)
+	case o.at == "" && isSearch:
+		err = copysearch.WithNewest(ctx, &o.Common, r.Log, q.ask)
+	default:
+		err = copysearch.WithValue(ctx, &o.Common, v, p.Out, q.ask)
 	}
-	if o.at == "" && r.Data != "" { // no other copy is asked unless it is needed
-		err = copysearch.WithOwn(ctx, &o.Common, r.Log, run)
-		if !isSearch || !errors.Is(err, restore.ErrMomentMissing) {
-			return err
-		}
-		r.Data = "" // it cannot be read, and the repository has no backup
-	}
-	if isSearch && o.at == "" {
-		return copysearch.FromAnyCopy(ctx, &o.Common, p, run)
-	}
-	if err = copysearch.WithValue(ctx, &o.Common, v, p.Out, run); !isAsked && r.Data != "" && v.HasTIDs() {
-		if live := run(nil, app.MomentOf(v)); !errors.Is(live, fault.Gap) {
-			return live
-		}
-	}
-	return err
-}
-
-// withFile calls run for --data, without a repository. If that is the saved end of a Data.fs whose beginning this host
-// no longer has, it calls run again with the backups: by default those that the node follows.
-func (o *objectOptions) withFile(ctx context.Context, out *ui.Console,
-	run func(backend.Place, restore.Moment) error) error {
-	at, err := o.momentInFile(ctx, out)
-	if err != nil {
-		return err
-	}
-	local := run(nil, at)
-	saved := timeline.SavedAt(o.Data)
-	if saved == nil || !errors.Is(local, timeline.ErrNoBase) {
-		return local
-	}
-
-	if o.Repository == "" {
-		db := o.DB
-		db.Data = saved.Data
-		followed, _, err := db.Followed()
-		if err != nil || followed.Name == "" {
-			return local
-		}
-		o.Repository, o.DB.Repository = followed.String(), followed
-	}
-
-	isRead := false
-	err = copysearch.WithValue(ctx, &o.Common, moment.Value{TID: saved.Common}, out,
-		func(source backend.Place, _ restore.Moment) error {
-			isRead = true
-			return run(source, at)
-		})
-	if err != nil && !isRead || errors.Is(err, restore.ErrMomentMissing) {
-		return fault.New(nil, "%v", local).Because(err).Remedy("%s", fault.Advice(local))
-	}
-	return err
+	return q.withoutBackups(ctx, v, err)
 }
 
 // fileOptions returns the options with which a suggested command reads a Data.fs or a saved file as this one does.

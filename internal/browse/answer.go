@@ -88,7 +88,7 @@ func (a *Answer) problem(where string, err error) {
 	}
 }
 
-// interrupt notes that a signal has ended a search that had read all transactions after reached; 0: not one whole file.
+// interrupt notes that a signal has ended a search that had all transactions after reached; 0: not one file.
 func (a *Answer) interrupt(reached filestorage.TID) {
 	text := "the search was interrupted, so the result is incomplete"
 	if reached != 0 {
@@ -97,7 +97,7 @@ func (a *Answer) interrupt(reached filestorage.TID) {
 
 	a.IsPartial = true
 	a.interruption = fault.New(context.Canceled, "%s", text).Keeping("%s", text)
-	a.Problems = slices.DeleteFunc(a.Problems, func(problem string) bool { return problem == context.Canceled.Error() })
+	a.Problems = slices.DeleteFunc(a.Problems, func(p string) bool { return p == context.Canceled.Error() })
 	a.Problems = append(a.Problems, text)
 }
 

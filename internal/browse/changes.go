@@ -60,6 +60,7 @@ func newChangeSearch(r Request, each func(*Listing, []ChangedItem) error) *chang
 	top := r
 	top.Path, top.OID = "/", nil
 	q.top = newSearch(top, &q.Answer)
+	q.top.goesOn = true
 
 	named := r
 	named.IsExact = false

@@ -120,7 +120,9 @@ func TestAChangeOfAnyPartIsFound(t *testing.T) {
 		return object(bucket, "BTrees.OOBTree\nOOBucket", tuple{tuple{key, value}})
 	}
 	blob := object(part, "ZODB.blob\nBlob", nil)
-	text := func(words string) fixtures.Record { return item(field, "raw", words, "size", 1, "mimetype", "text/html") }
+	text := func(words string) fixtures.Record {
+		return item(field, "raw", words, "size", 1, "mimetype", "text/html")
+	}
 	holding := func(id oid) fixtures.Record { return item(id, "portal_type", "Document", "rows", field) }
 
 	for name, c := range map[string]struct {

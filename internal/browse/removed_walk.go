@@ -95,7 +95,7 @@ func (w *removalWalk) useFile(ctx context.Context, f *timeline.File, found *grap
 	if last, _, err := f.Last(); err == nil && last.TID < w.knownSince {
 		w.answer.warn("no backup here has the changes between %s and %s", tidText(last.TID), tidText(w.knownSince))
 	}
-	w.knownSince = packedTo
+	w.knownSince = min(packedTo, cmp.Or(w.knownSince, packedTo)) // an abandoned chain may be packed further
 	return more && packedTo != 0, nil
 }
 

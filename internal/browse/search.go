@@ -5,17 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/chainqueue"
 	"zodbrepl/restore"
 )
 
-// search finds the object of a request, and says in the answer what it has found.
+// search finds the object of a request, and says in the answer what it has found. It decides whether a file has the
+// object. Which file comes next is up to the timeline.
 type search struct {
 	Request
 	answer *Answer
@@ -26,16 +26,28 @@ type search struct {
 	notesNamesakes bool
 	// acceptsDamage: the object of an oid need not be readable, or exist.
 	acceptsDamage bool
-	missed        *graph.Found // the object before its removal, if the exact moment does not have it
-	read          []string     // the files that did not have it
-	isFound       bool
-	doubt         error // of Data.fs
+	// removedIn, unless it is 0, selects the object within the name that this transaction has removed.
+	removedIn filestorage.TID
+	// skipsData: the search reads only the backups.
+	skipsData bool
+	// beforeFirst gets the first file before the object is looked for, and may end the search with an error.
+	beforeFirst func(context.Context, *timeline.File) error
+	maxExpanded int64
+
+	missed  *graph.Found // the object before its removal, if the exact moment does not have it
+	read    []string     // the files that did not have it
+	isFound bool
+	doubt   error // of Data.fs
 	// reached is the pack time of the last file that was searched to its end; 0: there is no such file.
 	reached filestorage.TID
 }
 
+// skipsOverlaps is a variable for tests, which compare a search with one that reads each chain.
+var skipsOverlaps = true
+
 func newSearch(r Request, a *Answer) *search {
-	s := &search{Request: r, answer: a, name: graph.NewName(r.Path, r.OID)}
+	s := &search{Request: r, answer: a, name: graph.NewName(r.Path, r.OID), maxExpanded: maxExpanded}
+	s.Needs = &chainqueue.Needs{SkipsOverlaps: skipsOverlaps}
 	told := 0
 	s.Tell = func(line string) { // after a typing error, each chain is read in vain
 		if !s.isFound && len(s.read) > told {
@@ -56,66 +68,110 @@ func (s *search) origin(f *timeline.File) Origin {
 
 // once calls use with the object. An interruption is an error: there is no answer then.
 func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found) error) error {
-	var failed error
-	err := s.each(ctx, func(f *timeline.File, found *graph.Found) (more bool, _ error) {
-		if found != nil {
-			failed = use(f, found)
+	err := s.run(ctx, func(f *timeline.File, found *graph.Found) (more bool, _ error) {
+		if found == nil {
+			return true, nil
 		}
-		return false, nil
+		return false, use(f, found)
 	})
-	return cmp.Or(failed, err, ctx.Err())
+	return cmp.Or(err, ctx.Err())
 }
 
 // each calls use with each file up to the one that has the object, and then while use returns true. found is nil for
 // all other files. An error after the object was found is a problem of the answer, and so is the end of ctx: use must
 // keep what it has gathered when it fails.
+//
+// use gets each state of the database, but not each chain: one is skipped if other files have all its states.
 func (s *search) each(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
-	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
-		f.MaxExpanded, s.doubt = maxExpanded, cmp.Or(s.doubt, f.Altered, f.Doubt)
-		s.answer.useLoginsOf(ctx, f.View)
-		defer func() { s.answer.logins = loginSearch{} }()
+	err := s.run(ctx, use)
+	if !s.isFound {
+		return err
+	}
 
-		var found *graph.Found
-		if !s.isFound {
-			if found, err = s.find(ctx, f); err != nil || found == nil && (s.IsExact || !s.goesOn) {
-				return false, err
-			}
+	if !errors.Is(err, restore.ErrMomentMissing) { // else no backup is older than Data.fs
+		s.answer.problem("", err)
+	}
+	if ctx.Err() != nil {
+		s.answer.interrupt(s.reached)
+	}
+	return nil
+}
+
+// run is each, but returns any error.
+func (s *search) run(ctx context.Context, use func(*timeline.File, *graph.Found) (bool, error)) error {
+	s.Needs.AcceptsAnyCopy = s.goesOn && !s.IsExact
+	source := s.Source
+	if s.skipsData {
+		source.Data = ""
+	}
+
+	err := source.Each(ctx, func(f *timeline.File) (more bool, err error) {
+		defer func() { s.answer.logins = loginSearch{} }()
+		found, err := s.enter(ctx, f)
+		if err != nil || !s.isFound && (s.IsExact || !s.goesOn) {
+			return false, err
 		}
-		if f.Damage != nil && s.isFound {
-			s.answer.problem("", fault.New(fault.Corrupt, "%s may have damaged records: %v", f.Scan.Name(), f.Damage).
-				Remedy("choose an earlier chain with --at: %s", fault.Run("list", "-r", f.Repository)))
-		}
+
 		more, err = use(f, found)
 		if more && err == nil && s.isFound {
 			err = s.noteReached(ctx, f)
 		}
 		return more || !s.isFound, err
 	})
-	if errors.Is(err, restore.ErrMomentMissing) && (s.isFound || s.read != nil) { // no backup is older than Data.fs
-		err = nil
+	if !s.isFound {
+		return cmp.Or(ctx.Err(), s.failure(err))
 	}
+
+	s.answer.problem("", s.doubt)
+	if s.Others != nil {
+		s.answer.Warnings = append(s.answer.Warnings, s.Others.Unsearched()...)
+	}
+	return err
+}
+
+// enter prepares a file for a question. It returns the object if this is the first file that has it.
+func (s *search) enter(ctx context.Context, f *timeline.File) (found *graph.Found, err error) {
+	f.MaxExpanded = s.maxExpanded
+	s.doubt = cmp.Or(s.doubt, f.Altered, f.Doubt)
+	s.answer.useLoginsOf(ctx, f.View)
+
+	isFirst := !s.isFound && s.read == nil
+	if isFirst && f.Chain != "" {
+		s.Repository = f.Repository // another copy may have taken its place
+	}
+	if isFirst && s.beforeFirst != nil {
+		err = s.beforeFirst(ctx, f)
+	}
+	if !s.isFound && err == nil {
+		found, err = s.find(ctx, f)
+	}
+
+	if f.Damage != nil && s.isFound {
+		s.answer.problem("", fault.New(fault.Corrupt, "%s may have damaged records: %v", f.Scan.Name(), f.Damage).
+			Remedy("choose an earlier chain with --at: %s", fault.Run("list", "-r", f.Repository)))
+	}
+	return found, err
+}
+
+// failure returns the error of a search that has ended without the object. err is that of its last file, or nil.
+func (s *search) failure(err error) error {
 	switch {
-	case ctx.Err() != nil && !s.isFound:
-		return ctx.Err()
-	case s.isFound:
-		s.answer.problem("", err)
-		if ctx.Err() != nil {
-			s.answer.interrupt(s.reached)
-		}
-		s.answer.problem("", s.doubt)
-		if s.Others != nil {
-			s.answer.Warnings = append(s.answer.Warnings, s.Others.Unsearched()...)
-		}
-		return nil
-	case err != nil && s.read != nil:
+	case err == nil, s.read != nil && errors.Is(err, restore.ErrMomentMissing): // no backup is older than Data.fs
+		return s.notFound()
+	case s.read != nil:
 		return fault.New(nil, "%s does not have %s%s; the search has failed", s.read[0], s.name,
 			s.name.Path.Hint()).Because(err)
 	}
-	return cmp.Or(err, s.notFound())
+	return err
 }
 
 // noteReached records that a file was searched to its end.
 func (s *search) noteReached(ctx context.Context, f *timeline.File) error {
+	s.Needs.Since = s.Since
+	if errors.Is(s.answer.worst, fault.Corrupt) { // another chain may have intact what this file has damaged
+		s.Needs.SkipsOverlaps = false
+	}
+
 	packedTo, err := f.PackedTo(ctx, 0)
 	if packedTo != 0 {
 		s.reached = min(packedTo, cmp.Or(s.reached, packedTo))
@@ -123,15 +179,20 @@ func (s *search) noteReached(ctx context.Context, f *timeline.File) error {
 	return err
 }
 
+// find returns the object if the file has it, and describes it in the answer.
 func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, error) {
-	found, err := s.newest(ctx, f)
+	locate := s.newest
+	if s.removedIn != 0 {
+		locate = s.removedByLast
+	}
+	found, err := locate(ctx, f)
 	if oid := s.name.OID; found == nil && s.acceptsDamage && oid != nil {
 		found, err = &graph.Found{Location: graph.Location{Step: graph.Step{OID: *oid}}, View: f.View}, ctx.Err()
 	}
 	if err != nil {
 		return nil, err
 	}
-	if found == nil || found.Removal != nil && s.IsExact {
+	if found == nil || found.Removal != nil && s.IsExact && s.removedIn == 0 {
 		s.missed, s.read = found, append(s.read, f.Scan.Name())
 		return nil, nil
 	}
@@ -154,76 +215,10 @@ func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, erro
 	if s.notesNamesakes {
 		s.noteNamesakes(ctx, f, found)
 	}
-	if s.At.Named && last.TID != s.At.TID {
+	if s.At.Named && last.TID != s.At.TID && s.removedIn == 0 {
 		a.warn("no transaction has the tid %s: this is the state after the last earlier one", s.At.TID)
 	}
 	return found, nil
-}
-
-func (s *search) notFound() error {
-	where, when := cmp.Or(s.read...), ""
-	if len(s.read) != 1 && s.Repository != nil {
-		where = s.Repository.String()
-	}
-	if s.IsExact {
-		when = " at that recovery point"
-	}
-	e := fault.New(timeline.ErrNotFound, "%s does not have %s%s%s", where, s.name, when, s.name.Path.Hint())
-	ofName := s.nameNotFound(e)
-	switch {
-	case s.doubt != nil:
-		return e.Because(s.doubt)
-	case ofName != nil:
-		return ofName
-	case s.missed != nil:
-		tid := s.missed.Removal.TID
-		return fault.New(timeline.ErrNotFound, "%s does not have %s%s: %s had removed it", where, s.name, when,
-			tidText(tid)).Remedy("give --at before:%s", tid)
-	case s.name.OID != nil && !s.acceptsDamage:
-		return e.Remedy("check the oid: it is hexadecimal\n" +
-			"if it is from a POSKeyError, show --referrers lists the objects that refer to it")
-	case s.name.OID != nil:
-		return e.Remedy("check the oid: it is hexadecimal; no object refers to it either")
-	case s.name.Path == nil:
-		return e.Remedy("check the name of the file; if a pack has removed its blob, give an earlier recovery point " +
-			"with --at")
-	case s.name.Path.Dangling != nil:
-		return e.Remedy("give an earlier recovery point with --at; show --referrers --oid %#x lists what else "+
-			"refers to it", uint64(*s.name.Path.Dangling))
-	case s.name.Path.Holder != "":
-		return fault.New(nil, "%s is not an object, but an attribute of %s", s.name.Path, s.name.Path.Holder).
-			Remedy("give the path %s: show prints its attributes, and dump --field writes one",
-				fault.Text(fault.Quote(graph.Typable(s.name.Path.Holder))))
-	case s.IsExact:
-		return e.Remedy("it may have been created later: omit --at, or check the path with ls of its folder\n" +
-			"if it was renamed or moved since, get its oid from show without --at, and give that as --oid")
-	case s.Repository == nil:
-		return e.Remedy("check the path: its spelling, and that it begins with the site, as in /Plone/news\n" +
-			"if it was removed before the last pack, read the backups with -r")
-	}
-	return e.Remedy("check the path: its spelling, and that it begins with the site, as in /Plone/news\n" +
-		"if it was removed, ls --deleted of its folder shows when")
-}
-
-// whyNoEarlier returns why a history ends at a pack. A chain that has lost a file is a problem of the answer.
-func (s *search) whyNoEarlier(ctx context.Context) string {
-	if ctx.Err() != nil {
-		return "the search was interrupted"
-	}
-	if s.Repository == nil || timeline.IsSavedEnd(s.Data) {
-		return "a pack has removed them; -r reads the backups"
-	}
-	if c, err := catalog.Read(ctx, s.Repository, catalog.Options{}); err == nil {
-		lost := slices.Clone(c.Others)
-		for _, chain := range c.Stored {
-			lost = append(lost, chain.Problems...)
-		}
-		if len(lost) > 0 {
-			s.answer.problem("", fault.New(nil, "").Because(lost[0]).
-				Remedy("%s", fault.Run("verify", "-r", s.Repository)))
-		}
-	}
-	return "no earlier backup was read; if another copy retains more, give it with -r"
 }
 
 // makeMap makes a map whose unreadable objects are problems of the answer.

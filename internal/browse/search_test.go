@@ -36,8 +36,8 @@ func TestAnInterruptedSearchKeepsItsFindingsAndSaysHowFarItCame(t *testing.T) {
 	requireInterrupted := func(a Answer) {
 		t.Helper()
 		require.True(t, a.IsPartial)
-		require.Equal(t, []string{"the search was interrupted, so the result is incomplete up to " + tidText(packedTo)},
-			a.Problems)
+		want := "the search was interrupted, so the result is incomplete up to " + tidText(packedTo)
+		require.Equal(t, []string{want}, a.Problems)
 		require.ErrorIs(t, a.Err(), context.Canceled)
 		require.Equal(t, 1, fault.ExitCode(a.Err()))
 		require.NotContains(t, strings.Join(a.Warnings, "\n"), "-r")

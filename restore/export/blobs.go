@@ -56,6 +56,9 @@ func (e *exporter) findBlobs(ctx context.Context, f *timeline.File, ids []blob.I
 			}
 		}
 		e.res.BlobBytes += size
+		if one.State == blob.Stored && !b.elsewhere[one.ID] {
+			e.res.VerifiedBlobs++
+		}
 	}
 	if first != nil && !e.SkipMissingBlobs {
 		return nil, e.lacking(first)

@@ -22,9 +22,6 @@ func (e *exporter) describe(ctx context.Context, found *graph.Found, p *plan) er
 	r.Path, r.OID, r.IsZope, r.IsPython2 = found.Path, found.OID, found.IsZope, magic == "FS21"
 	r.LastTID, r.LastTime = last.TID, last.TID.Time()
 	if e.At != nil {
-		if e.At.Named && last.TID != e.At.TID {
-			e.Log.Warn("no transaction has this tid: exporting as of the last earlier transaction", "tid", e.At.TID)
-		}
 		return nil
 	}
 	if found.Path == "" {
@@ -39,9 +36,9 @@ func (e *exporter) describe(ctx context.Context, found *graph.Found, p *plan) er
 	switch {
 	case found.Removal != nil:
 		return e.describeRemoval(ctx, found)
-	case e.searched > 0:
+	case e.match.IsGone:
 		r.Removal = &Removal{Container: e.gone()}
-	case e.name.Path != nil:
+	case e.match.Name.Path != nil:
 		earlier, err := found.Predecessor(ctx)
 		if earlier != nil {
 			r.EarlierRemoval, err = changeOf(*earlier.Removal)
@@ -57,7 +54,7 @@ func (e *exporter) describeRemoval(ctx context.Context, found *graph.Found) erro
 		return err
 	}
 	e.res.Removal = &Removal{Change: *change, Container: e.gone()}
-	if e.name.Path != nil && e.RemovedIn == 0 {
+	if e.match.Name.Path != nil && e.RemovedIn == 0 {
 		e.res.Removal.MovedTo, err = found.MovedTo(ctx)
 		e.warnOfUnknown("cannot determine whether the object was only moved", err)
 	}
@@ -72,10 +69,10 @@ func (e *exporter) warnOfUnknown(what string, err error) {
 }
 
 func (e *exporter) gone() string {
-	if e.name.Path == nil {
+	if e.match.Name.Path == nil {
 		return ""
 	}
-	return e.name.Path.Gone
+	return e.match.Name.Path.Gone
 }
 
 func changeOf(t filestorage.Transaction) (*Change, error) {

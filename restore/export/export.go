@@ -9,7 +9,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
@@ -18,6 +18,9 @@ import (
 
 // Options say what to export, from where and to where. They need Source or Data; Path, OID or RemovedIn; and Output
 // unless DryRun is set. The end of a Data.fs that rejoin has saved may need both: Source has its beginning.
+//
+// With any other Data.fs, Source has its backups. They are preferred, because they are verified. Data is read only for
+// an object, a change of it or its removal that they do not have yet.
 type Options struct {
 	Source  backend.Source // a repository
 	Scratch string         // the directory that gets a temporary Data.fs of Source
@@ -82,6 +85,9 @@ type Result struct {
 	BlobBytes int64 `json:"blob_bytes"`
 	// LackingBlobs counts those of the blobs that were exported empty.
 	LackingBlobs int64 `json:"lacking_blob_count,omitempty"`
+	// VerifiedObjects and VerifiedBlobs count those that match the backups. Only Data.fs had the others.
+	VerifiedObjects int64 `json:"verified_object_count"`
+	VerifiedBlobs   int64 `json:"verified_blob_count"`
 	// MissingObjects counts the objects that are referred to and that the database did not have.
 	MissingObjects int64 `json:"missing_object_count,omitempty"`
 	// Unimportable counts the weak references and those to other databases, at which ZODB's import fails.
@@ -108,99 +114,94 @@ type Removal struct {
 	Container string `json:"missing_container,omitempty"`
 }
 
+// ErrNotFound is matched by the error about an object that no moment of the search has.
+var ErrNotFound = timeline.ErrNotFound
+
 // Run finds an object and exports it. The output is unchanged after an error, with one exception: the error is of
 // kind Corrupt, and the result is complete, if the chain is known to have been made of a damaged Data.fs, or if a
 // saved file differs from its hash.
 //
 // Other errors match ErrNotFound, or are those of restore.Recover.
 func Run(ctx context.Context, o Options) (Result, error) {
-	e := &exporter{Options: o, res: Result{Output: o.Output, Data: o.Data, DryRun: o.DryRun}}
-	if e.Log == nil {
-		e.Log = slog.New(slog.DiscardHandler)
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
+	if o.Tell == nil {
+		o.Tell = func(string) {}
 	}
-	if e.Tell == nil {
-		e.Tell = func(string) {}
-	}
-	e.name = graph.NewName(o.Path, o.OID)
+
+	e := &exporter{Options: o}
 	err := cmp.Or(backend.RequireUnsealed(o.Source), e.checkOutput())
 	if err == nil {
-		err = e.search(ctx)
+		err = browse.Retrieve(ctx, o.request(), o.RemovedIn, func(m browse.Retrieved) error {
+			e = newExporter(o, m)
+			return e.export(ctx)
+		})
 	}
 	switch {
 	case err != nil:
 		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was written")
-	case e.damage != nil:
+	case e.backup.Damage != nil:
 		return e.res, fault.New(fault.Corrupt, "the export may have damaged records: the chain %s was made of a "+
-			"damaged Data.fs", e.res.Chain).Keeping("the export is complete, perhaps with that damage").
+			"damaged Data.fs", e.backup.Chain).Keeping("the export is complete, perhaps with that damage").
 			Remedy("to be sure, export from an earlier chain with --at: %s", fault.Run("list", "-r", e.Source))
-	case e.altered != nil:
-		return e.res, fault.New(nil, "").Because(e.altered).Keeping("the export is complete, perhaps with that damage")
+	case e.match.File.Altered != nil:
+		return e.res, fault.New(nil, "").Because(e.match.File.Altered).
+			Keeping("the export is complete, perhaps with that damage")
 	}
 	return e.res, nil
 }
 
-// exporter is one run.
+// request returns the search for the object.
+func (o Options) request() browse.Request {
+	r := browse.Request{Path: o.Path, OID: o.OID, Source: timeline.Source{Data: o.Data, Blobs: o.Blobs,
+		Repository: o.Source, Scratch: o.Scratch, Jobs: o.Jobs, Seen: o.Seen, Others: o.Others, Log: o.Log,
+		Progress: o.Progress, Tell: o.Tell}}
+	r.UsesIndex = o.Source != nil && !o.CutParents // a Data.fs beside its backups mostly has nothing to add
+	if o.RemovedIn != 0 {
+		r.At, r.IsExact = restore.Moment{TID: o.RemovedIn, Time: o.RemovedIn.Time(), Named: true}, true
+	} else if o.At != nil {
+		r.At, r.IsExact = *o.At, true
+	}
+	return r
+}
+
+// exporter writes the object that a search has found. Its Source is the copy that has the blobs; nil: none does.
 type exporter struct {
 	Options
-	name     *graph.Name
-	searched int          // files that did not have the object
-	told     int          // of those, how many were reported
-	missed   *graph.Found // the object before it was removed, if the given moment does not have it
-	damage   error        // of the chain that had it
-	altered  error        // see timeline.File
-	res      Result
+	match  browse.Retrieved
+	backup *timeline.File // the chain that verifies the export; without one, the file of the match
+	res    Result
 }
 
-// moment returns how far a history is read.
-func (e *exporter) moment() restore.Moment {
-	if e.RemovedIn != 0 {
-		return restore.Moment{TID: e.RemovedIn, Time: e.RemovedIn.Time(), Named: true}
-	}
-	return *cmp.Or(e.At, &restore.Moment{})
+func newExporter(o Options, m browse.Retrieved) *exporter {
+	e := &exporter{Options: o, match: m, backup: cmp.Or(m.Backup, m.File)}
+	e.Source = e.backup.Repository
+	e.res = Result{Output: o.Output, DryRun: o.DryRun}
+	return e
 }
 
-func (e *exporter) search(ctx context.Context) error {
-	s := timeline.Source{Data: e.Data, Blobs: e.Blobs, Repository: e.Source, At: e.moment(), Scratch: e.Scratch,
-		Jobs: e.Jobs, Seen: e.Seen, Others: e.Others, Log: e.Log, Progress: e.Progress, Tell: e.announce}
-	if e.Source != nil && !timeline.IsSavedEnd(e.Data) {
-		s.Data, e.res.Repository = "", e.Source.String()
+func (e *exporter) export(ctx context.Context) error {
+	for _, note := range e.match.Notes {
+		e.Tell("note: " + note)
 	}
-	done := false
-	err := s.Each(ctx, func(f *timeline.File) (more bool, err error) {
-		e.res.Chain, e.damage, e.altered = f.Chain, f.Damage, f.Altered
-		e.Source = f.Repository
-		done, err = e.exportFrom(ctx, f)
-		return !done && e.At == nil && e.RemovedIn == 0, err
-	})
-	if err == nil && !done {
-		return e.notFound(cmp.Or(e.res.Repository, e.Data))
-	}
-	if e.res.Chain != "" {
-		e.res.Repository = e.Source.String()
-	}
-	return err
-}
 
-// exportFrom exports the object if the history has it.
-func (e *exporter) exportFrom(ctx context.Context, f *timeline.File) (done bool, err error) {
-	found, err := e.find(ctx, f.View)
-	if found == nil || err != nil {
-		e.searched++
-		return false, err
-	}
-	p, err := e.makePlan(ctx, found)
-	if err == nil {
-		err = e.describe(ctx, found, p)
-	}
+	p, err := e.makePlan(ctx, e.match.Found)
 	if err != nil {
-		return false, err
+		return err
 	}
-	blobs, err := e.findBlobs(ctx, f, p.blobs)
+	if err := e.describe(ctx, e.match.Found, p); err != nil {
+		return err
+	}
+	if err := e.verify(ctx, p); err != nil {
+		return err
+	}
+	blobs, err := e.findBlobs(ctx, e.backup, p.blobs)
 	if err != nil {
-		return false, err
+		return err
 	}
-	if e.res.Size = p.size + e.res.BlobBytes; e.DryRun {
-		return true, nil
+
+	e.res.Size = p.size + e.res.BlobBytes
+	if e.DryRun {
+		return nil
 	}
-	return true, e.write(ctx, p, blobs)
+	return e.write(ctx, p, blobs)
 }

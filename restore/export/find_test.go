@@ -135,7 +135,7 @@ func TestAWrongPathNamesTheNearestChildren(t *testing.T) {
 		require.ErrorIs(t, err, ErrNotFound)
 		assert.Contains(t, err.Error(), want)
 	}
-	assert.Contains(t, s.requireRefusal(withPath("/Plone/news/title")).Error(), "stored in the record of /Plone/news")
+	assert.Contains(t, s.requireRefusal(withPath("/Plone/news/title")).Error(), "an attribute of /Plone/news")
 }
 
 func TestANameIsFoundAsPeopleTypeIt(t *testing.T) {

@@ -144,6 +144,9 @@ func (e *exporter) putBlob(ctx context.Context, z *zexp, b *blobs, id blob.ID, c
 		z.cut(start)
 	}
 	if first != nil { // otherwise findBlobs has counted it
+		if one.State == blob.Stored {
+			e.res.VerifiedBlobs--
+		}
 		if e.lacks(first); !e.SkipMissingBlobs {
 			return e.lacking(first)
 		}

@@ -67,6 +67,7 @@ var allowed = []struct{ from, to string }{
 		"incremental/journal incremental/repository internal/fault internal/health/extent internal/repo/dirlimit " +
 		"internal/streams internal/sys/clock internal/sys/durable internal/sys/nodename internal/zodb/patch " +
 		"internal/zodb/salvage"},
+	{"internal/repo/chainqueue", "filestorage incremental/history incremental/repository internal/repo/catalog"},
 	{"internal/repo/continuity", "filestorage filestorage/objects incremental/backend incremental/hints " +
 		"incremental/history incremental/repository internal/fault internal/repo/catalog internal/repo/forks " +
 		"internal/repo/hintfacts internal/streams internal/zodb/revisions internal/zodb/salvage"},

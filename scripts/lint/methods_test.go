@@ -23,7 +23,7 @@ var largeTypes = map[string]int{
 	"incremental/repository.Repository": 63,
 	"incremental/retention.prune":       78,
 	"internal/testing/sitetest.site":    145,
-	"restore.recovery":                  79,
+	"restore.recovery":                  78,
 	"restore/monitor.Status":            79,
 	"restore/restoretest.Pair":          54,
 	"transport/encrypted.place":         51,

@@ -94,6 +94,11 @@ func (s *Source) witness(ctx context.Context) filestorage.TID {
 	return catalog.Witness(l)
 }
 
+// Continues returns false if the file is known to have another history than one that ends with a transaction.
+func (f *File) Continues(ctx context.Context, last filestorage.TID) (bool, error) {
+	return hasHistory(ctx, f.View, last)
+}
+
 // hasHistory returns false if a file does not have a transaction, and no pack explains it: the file was cut or rolled
 // back, or is that of a former master, or of a standby that lags.
 func hasHistory(ctx context.Context, whole graph.View, witness filestorage.TID) (bool, error) {

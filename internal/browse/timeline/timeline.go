@@ -23,6 +23,7 @@ import (
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/internal/repo/chainqueue"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
@@ -30,6 +31,9 @@ import (
 
 // ErrNotFound is matched by the error about an object that no state of a search has.
 var ErrNotFound = errors.New("not found")
+
+// ErrNoObject is the ErrNotFound about a path that leads to a value within a record.
+var ErrNoObject = fmt.Errorf("%w: no persistent object", ErrNotFound)
 
 // Source says where the states are. It needs Data or Repository.
 type Source struct {
@@ -45,6 +49,8 @@ type Source struct {
 	Seen      *restore.Seen
 	// Others have earlier chains too; may be nil.
 	Others catalog.OtherCopies
+	// Needs say which chains may be skipped; nil: only the beginnings of later ones.
+	Needs *chainqueue.Needs
 
 	Log      *slog.Logger
 	Progress backend.Progress  // may be nil
@@ -92,10 +98,10 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 		case err == nil:
 			defer closer.Close()
 			f.trees, o.Beside = trees, f.File()
-			if more, err := use(f); !more || err != nil || s.Repository == nil && s.Others == nil {
+			if more, err := use(f); !more || err != nil || !s.HasBackups() {
 				return err
 			}
-		case s.Repository == nil || ctx.Err() != nil:
+		case s.Repository == nil && !s.acceptsAnyCopy() || ctx.Err() != nil:
 			return err
 		case !errors.Is(err, fault.Gap) && !errors.Is(err, fs.ErrNotExist):
 			s.Log.Warn("Data.fs cannot be read: using its backups", "data", s.Data, "err", err)
@@ -104,18 +110,23 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 	if err := backend.RequireUnsealed(s.Repository); err != nil {
 		return err
 	}
-	isFirst := o.Beside == nil
 	return restore.Snapshots(ctx, o, func(c *restore.Snapshot) (ok bool, err error) {
 		f := &File{View: graph.NewView(c.File, c.Index, c.End), Chain: c.Chain, Repository: c.Source,
 			Damage: c.Damage, describe: c.Describe, trees: trees}
-		if !isFirst && s.At.TID != 0 {
+		if s.At.TID != 0 {
 			if f.View, ok, err = f.UpTo(ctx, s.At.TID); !ok {
 				return true, err
 			}
 		}
-		isFirst = false
 		return use(f)
 	})
+}
+
+// HasBackups reports whether there is a repository, or another copy.
+func (s *Source) HasBackups() bool { return s.Repository != nil || s.Others != nil }
+
+func (s *Source) acceptsAnyCopy() bool {
+	return s.Others != nil && s.Needs != nil && s.Needs.AcceptsAnyCopy
 }
 
 func (s *Source) snapshotOptions() restore.SnapshotOptions {
@@ -128,7 +139,7 @@ func (s *Source) snapshotOptions() restore.SnapshotOptions {
 	}
 	return restore.SnapshotOptions{Source: s.Repository, Others: s.Others, At: s.At, Scratch: s.Scratch, Jobs: s.Jobs,
 		Log: s.Log, Progress: s.Progress, Seen: s.Seen, Earlier: true, Announce: announce,
-		AnnounceSearch: announceSearch}
+		AnnounceSearch: announceSearch, Needs: s.Needs}
 }
 
 // PackedTo returns the last transaction that a pack has changed, unless it is not after since. Else it returns 0.

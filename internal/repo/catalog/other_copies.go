@@ -2,6 +2,8 @@ package catalog
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 
 	"zodbrepl/incremental/backend"
 )
@@ -14,4 +16,15 @@ type OtherCopies interface {
 	Failed(source backend.Source, err error)
 	// Unsearched returns a sentence for each copy that Open or the search has left out.
 	Unsearched() []string
+}
+
+// WarnOfReplacement logs that a search begins in another copy, after its repository has failed.
+func WarnOfReplacement(log *slog.Logger, repository, other any, failure error) {
+	if errors.Is(failure, ErrMomentMissing) {
+		log.Warn("the repository does not have the recovery point: using another copy", "repository", repository,
+			"target", other, "reason", failure.Error())
+		return
+	}
+	log.Warn("the repository cannot be read: using another copy", "repository", repository, "target", other, "err",
+		failure)
 }

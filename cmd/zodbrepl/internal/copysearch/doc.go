@@ -1,5 +1,5 @@
 // Package copysearch chooses the copy of a repository from which a command reads a recovery point. [WithMoment] and
-// [WithValue] find the point that --at names. [FromAnyCopy] begins the search for an object, and [Others] adds
+// [WithValue] find the point that --at names. [WithNewest] begins the search for an object, and [Others] adds
 // the chains of the other copies to it.
 //
 // The repository of the command comes first, and the use of another copy is reported. A copy of another database is

@@ -38,15 +38,13 @@ func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Conso
 		return err
 	}
 	defer s.own.Close()
-	s.do = func(source backend.Place, at restore.Moment) error {
-		return s.mending(ctx, source, func(source backend.Place) error { return do(source, at) })
-	}
+	s.do = do
 	if v.Latest && !v.Before {
-		return s.newest(ctx, s.do)
+		return s.newest(ctx, s.read)
 	}
 	switch {
 	case v.Latest:
-		err = s.newest(ctx, func(source backend.Place, _ restore.Moment) (err error) {
+		err = s.newest(ctx, func(ctx context.Context, source backend.Place, _ restore.Moment) (err error) {
 			v.TID, err = newestTID(ctx, source)
 			return err
 		})
@@ -85,26 +83,29 @@ func newestTID(ctx context.Context, src backend.Source) (filestorage.TID, error)
 // isMissing reports whether another copy may help with an error.
 func isMissing(err error) bool { return errors.Is(err, restore.ErrMomentMissing) }
 
+// reader is the work of a command on the copy that was chosen.
+type reader func(context.Context, backend.Place, restore.Moment) error
+
 // newest calls do with the copy that has the newest recovery point. The repository of a former master ends at the
 // failover. A repository that was given with -r is the only one that counts.
-func (s *search) newest(ctx context.Context, do func(backend.Place, restore.Moment) error) (failure error) {
+func (s *search) newest(ctx context.Context, do reader) (failure error) {
 	if s.IsRepositoryTyped || s.copies == nil {
-		return do(s.own, restore.Moment{})
+		return do(ctx, s.own, restore.Moment{})
 	}
 	if s.ahead(ctx) == nil {
 		s.warnOfUnknown()
-		if failure = do(s.own, restore.Moment{}); !isMissing(failure) {
+		if failure = do(ctx, s.own, restore.Moment{}); !isMissing(failure) {
 			return failure
 		}
 	}
 	own, err := restore.Locate(ctx, s.own, restore.Moment{})
 	best := s.best(ctx, catalog.Candidate{Location: own, Err: err}, restore.Moment{}, 0)
 	if best != nil && ctx.Err() == nil {
-		return s.use(best, own, err, func(p backend.Place) error { return do(p, restore.Moment{}) })
+		return s.use(ctx, best, own, err, restore.Moment{}, do)
 	}
 	if failure == nil {
 		s.warnOfUnknown()
-		failure = do(s.own, restore.Moment{})
+		failure = do(ctx, s.own, restore.Moment{})
 	}
 	if !isMissing(failure) {
 		return failure
@@ -138,13 +139,12 @@ func (s *search) ahead(ctx context.Context) (ahead *OtherCopy) {
 func (s *search) run(ctx context.Context, at restore.Moment, tid filestorage.TID) error {
 	at.Exact = tid == at.TID
 	if s.copies == nil && (tid == 0 || at.Exact) {
-		return s.do(s.own, at)
+		return s.read(ctx, s.own, at)
 	}
-	use := func(p backend.Place) error { return s.do(p, at) }
 	own, failure := locate(ctx, s.own, at, tid)
 	if failure == nil && own.Inferred {
 		if c, reason := s.beforeRollback(ctx, own); c != nil {
-			return s.use(c, own, reason, use)
+			return s.use(ctx, c, own, reason, at, s.read)
 		}
 		s.warnOfUnknown()
 	}
@@ -153,7 +153,7 @@ func (s *search) run(ctx context.Context, at restore.Moment, tid filestorage.TID
 	case isMissing(failure) || fault.ExitCode(failure) == 1: // or the repository cannot be read
 		own.Entry = history.Name{}
 	case failure != nil || !own.Ends || tid != 0:
-		if failure, tried = s.do(s.own, at), true; !isMissing(failure) {
+		if failure, tried = s.read(ctx, s.own, at), true; !isMissing(failure) {
 			return failure
 		}
 	}
@@ -162,12 +162,12 @@ func (s *search) run(ctx context.Context, at restore.Moment, tid filestorage.TID
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case best != nil:
-		return s.use(best, own, failure, use)
+		return s.use(ctx, best, own, failure, at, s.read)
 	case failure == nil:
 		s.warnOfUnknown()
-		return s.do(s.own, at)
+		return s.read(ctx, s.own, at)
 	case !tried && tid == 0: // it fails as Locate did, but with its warnings
-		failure = s.do(s.own, at)
+		failure = s.read(ctx, s.own, at)
 	}
 	return s.explain(failure)
 }
@@ -189,13 +189,18 @@ func (s *search) best(ctx context.Context, own catalog.Candidate, at restore.Mom
 	s.notes, s.steps = nil, nil
 	for _, c := range s.copies {
 		var sealed error
+		isBehind := false
 		c.Err = s.ask(ctx, c, func(p backend.Place) (err error) {
 			sealed = backend.RequireUnsealed(p)
 			c.Location, err = locate(ctx, p, at, tid)
+			isBehind = endsTooEarly(ctx, p, err, own, tid)
+			if isBehind {
+				return nil
+			}
 			return err
 		})
 		switch verdict := catalog.Weigh(own, c.Candidate); {
-		case c.unknown != nil, verdict == catalog.NoBetter:
+		case c.unknown != nil, isBehind, verdict == catalog.NoBetter:
 		case verdict == catalog.Foreign:
 			s.notes = append(s.notes, fmt.Sprintf("%s has the history of another database", c))
 		case verdict == catalog.Lacks:
@@ -223,6 +228,26 @@ func (s *search) best(ctx context.Context, own catalog.Candidate, at restore.Mom
 		}
 	}
 	return best
+}
+
+// endsTooEarly reports whether a copy is of no use, after locate has failed at a journal that stays encrypted.
+// The key shows where the log and the journal end: not after the repository own, or else before the transaction tid.
+func endsTooEarly(ctx context.Context, src backend.Source, failure error, own catalog.Candidate,
+	tid filestorage.TID) bool {
+	journal, isSealed := errors.AsType[*backend.SealedError](failure)
+	if !isSealed {
+		return false
+	}
+	logged, err := restore.Locate(ctx, src, restore.Moment{})
+	if err != nil {
+		return false
+	}
+
+	last := max(logged.Upto, journal.Last)
+	if own.Err == nil {
+		return last <= own.Upto
+	}
+	return last < tid
 }
 
 // beforeRollback returns a copy which shows that Data.fs was replaced after an inferred moment, and the reason to use
@@ -254,23 +279,18 @@ func (s *search) doubt(c *OtherCopy, ownEnds bool) {
 }
 
 // use calls do with another copy. failure is the error of the repository; nil: its backups end before the moment.
-func (s *search) use(c *OtherCopy, own restore.Location, failure error, do func(backend.Place) error) error {
+func (s *search) use(ctx context.Context, c *OtherCopy, own restore.Location, failure error, at restore.Moment,
+	do reader) error {
 	place, err := s.Open(c.where.String(), s.log)
 	if err != nil {
 		return err
 	}
 	defer place.Close()
-	reason := fmt.Sprintf("its backups end with transaction %s (%s)", own.Upto, ui.TIDTimeText(own.Upto))
-	if failure != nil {
-		reason = failure.Error()
+	if failure == nil {
+		failure = fault.New(restore.ErrMomentMissing, "its backups end with transaction %s (%s)", own.Upto,
+			ui.TIDTimeText(own.Upto))
 	}
-	if failure == nil || isMissing(failure) {
-		s.log.Warn("the repository does not have the recovery point: using another copy", "repository", s.own,
-			"target", c, "reason", reason)
-	} else {
-		s.log.Warn("the repository cannot be read: using another copy", "repository", s.own, "target", c, "err",
-			failure)
-	}
+	catalog.WarnOfReplacement(s.log, s.own, c, failure)
 	if own.Abandons(c.Location) {
 		s.log.Warn("that copy is of a former master: the recovery point may have transactions that were lost in the "+
 			"failover", "target", c)
@@ -278,7 +298,7 @@ func (s *search) use(c *OtherCopy, own restore.Location, failure error, do func(
 	if c.Ends {
 		s.warnOfUnknown()
 	}
-	err = do(place)
+	err = do(ctx, place, at)
 	s.isChosen = !isMissing(err)
 	return err
 }

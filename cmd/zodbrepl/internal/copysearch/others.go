@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
@@ -25,7 +26,10 @@ type Others struct {
 	opened  []backend.Place
 	unions  []*catalog.Union
 	notes   []string
-	failure error // the first that Failed has got
+	steps   []fault.Step // that make the copies of the notes readable
+	failure error        // the first that Failed has got
+	// hasNone reports that the search has found no copy at all to read.
+	hasNone bool
 }
 
 // NewOthers returns the copies of a command. The caller calls Finish.
@@ -33,7 +37,7 @@ func NewOthers(c *app.Common, log *slog.Logger) *Others { return &Others{common:
 
 // Open implements catalog.OtherCopies.
 func (o *Others) Open(ctx context.Context, besides backend.Source) []backend.Source {
-	o.notes, o.failure = nil, nil
+	o.notes, o.steps, o.failure = nil, nil, nil
 	copies := o.common.DB.OtherCopies(app.ShortPatience)
 	if copies == nil {
 		return nil
@@ -57,13 +61,14 @@ func (o *Others) Open(ctx context.Context, besides backend.Source) []backend.Sou
 		if err == nil {
 			all = append(all, place)
 		} else if !isMissing(err) {
-			o.note(where.Name, err)
+			o.note(where.Name, where.Name, err)
 		}
 	}
+	o.hasNone = besides == nil && all == nil
 	return o.mended(all)[first:]
 }
 
-// mended gives each copy the files of the others in place of damaged ones, under the rule of search.mending.
+// mended gives each copy the files of the others in place of damaged ones, under the rule of search.read.
 func (o *Others) mended(all []backend.Source) (mended []backend.Source) {
 	if o.common.IsRepositoryTyped {
 		return all
@@ -76,26 +81,39 @@ func (o *Others) mended(all []backend.Source) (mended []backend.Source) {
 	return mended
 }
 
-func (o *Others) note(name string, err error) {
+// note records that a copy, or the part of it that what names, was not searched.
+func (o *Others) note(name, what string, err error) {
 	if errors.Is(err, context.Canceled) { // the search reports its interruption itself
 		return
 	}
-	o.notes = append(o.notes, fmt.Sprintf("%s was not searched (%v)", name, err))
+	o.notes = append(o.notes, fmt.Sprintf("%s was not searched (%v)", what, err))
+
+	step := stepToRead(name, err)
+	isKnown := slices.ContainsFunc(o.steps, func(other fault.Step) bool { return other.String() == step.String() })
+	if !isKnown && !errors.Is(err, errOtherDatabase) {
+		o.steps = append(o.steps, step)
+	}
 }
 
 // Failed implements catalog.OtherCopies.
 func (o *Others) Failed(source backend.Source, err error) {
-	o.note("a part of "+source.String(), err)
+	o.note(source.String(), "a part of "+source.String(), err)
 	if o.failure == nil {
 		o.failure = err
 	}
 }
 
-// Unsearched implements catalog.OtherCopies.
-func (o *Others) Unsearched() []string { return o.notes }
+// Unsearched implements catalog.OtherCopies. The next steps follow the copies.
+func (o *Others) Unsearched() []string {
+	all := slices.Clone(o.notes)
+	for _, step := range o.steps {
+		all = append(all, strings.ReplaceAll(step.String(), "\n", "; "))
+	}
+	return all
+}
 
 // Finish closes the copies, and records their damage. If the search has not found its object, Finish adds the copies
-// that were left out to that error.
+// that were left out to that error. The object may be there, so the next step is to read them.
 func (o *Others) Finish(ctx context.Context, err error) error {
 	for _, union := range o.unions {
 		for _, damage := range union.Damage() {
@@ -106,17 +124,31 @@ func (o *Others) Finish(ctx context.Context, err error) error {
 		place.Close()
 	}
 
-	if !errors.Is(err, timeline.ErrNotFound) {
+	if err == nil || !errors.Is(err, timeline.ErrNotFound) && !o.hasNone {
 		return err
 	}
-	if o.failure != nil { // the object may be in that chain, so its failure has the exit code and the next step
-		err = fault.New(o.failure, "%v", err).Remedy("%s", fault.Advice(o.failure))
+	if o.failure != nil { // the object may be in that chain, so its failure has the exit code
+		err = fault.New(o.failure, "%v", err).Keeping("%s", fault.Kept(err)).Remedy("%s", o.nextStep())
+	} else if o.steps != nil && !errors.Is(err, timeline.ErrNoObject) {
+		err = fault.New(nil, "").Because(err).Remedy("%s", o.nextStep())
 	}
 	for _, note := range o.notes {
 		err = fault.New(nil, "%s", note).Because(err)
 	}
 	return err
 }
+
+func (o *Others) nextStep() (next fault.Step) {
+	for i, step := range o.steps {
+		if i > 0 {
+			step = fault.Stepf("%s\n%s", next, step)
+		}
+		next = step
+	}
+	return next
+}
+
+var errOtherDatabase = errors.New("it is not known to have the same database")
 
 // sameDatabase admits only copies of one database: nearly every site has a /Plone/news.
 type sameDatabase struct {
@@ -132,7 +164,7 @@ func (d *sameDatabase) check(ctx context.Context, source backend.Source) error {
 	l, err := restore.Locate(ctx, source, restore.Moment{})
 	isKnown := err == nil || l.Lineage != ""
 	if d.first != nil && isKnown && !d.first.Admits(l) {
-		return errors.New("it is not known to have the same database")
+		return errOtherDatabase
 	}
 	if d.first == nil && isKnown {
 		d.first = &l

@@ -76,14 +76,14 @@ func (s *search) ask(ctx context.Context, c *OtherCopy, read func(backend.Place)
 	return err
 }
 
-// mending calls do with a copy, and again with the files of the others in place of damaged ones if it has met any. The
+// read calls do with a copy, and again with the files of the others in place of damaged ones if it has met any. The
 // damage is recorded. A repository that was given with -r stands alone: a script may be testing it.
-func (s *search) mending(ctx context.Context, source backend.Place, do func(backend.Place) error) error {
+func (s *search) read(ctx context.Context, source backend.Place, at restore.Moment) error {
 	if s.IsRepositoryTyped || s.copies == nil {
-		return do(source)
+		return s.do(source, at)
 	}
 	if !s.HasOneAttempt {
-		if err := do(source); !catalog.MayHelp(err) || ctx.Err() != nil {
+		if err := s.do(source, at); !catalog.MayHelp(err) || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -101,7 +101,7 @@ func (s *search) mending(ctx context.Context, source backend.Place, do func(back
 		}
 	}
 	union := catalog.NewUnion(source, others, s.log)
-	err := do(union)
+	err := s.do(union, at)
 	for _, damage := range union.Damage() {
 		app.RecordDamage(ctx, s.Common, s.log, damage)
 	}
@@ -135,12 +135,26 @@ func (s *search) explain(err error) error {
 		if c.unknown != nil { // as text: the exit code stays that of the repository
 			all = append(all, fmt.Errorf("it is not known whether %s has it: %s", c,
 				strings.ReplaceAll(c.unknown.Error(), "\n", "; ")))
-			if errors.Is(c.unknown, backend.ErrSealed) {
-				next = fault.Stepf("to read %s, give the path of recovery.key with --key\n%s", c, next)
-			} else {
-				next = fault.Stepf("make %s readable, and run the command again\n%s", c, next)
-			}
+			next = fault.Stepf("%s\n%s", stepToRead(c.String(), c.unknown), next)
 		}
 	}
 	return fault.New(nil, "").Because(errors.Join(all...)).Keeping("%s", fault.Kept(err)).Remedy("%s", next)
+}
+
+// stepToRead returns the next step for a copy that has failed with an error.
+func stepToRead(name string, err error) fault.Step {
+	if errors.Is(err, backend.ErrSealed) {
+		return fault.Stepf("to read %s, give the path of recovery.key with --key", name)
+	}
+
+	advice := fault.Advice(err).Map(func(c fault.Command) fault.Command {
+		if c.Creates != "" { // an empty repository in its place would hide that the copy is missing
+			return fault.Command{}
+		}
+		return c
+	})
+	if advice.String() != "" {
+		return fault.Stepf("to read %s: %s", name, advice)
+	}
+	return fault.Stepf("make %s readable, and run the command again", name)
 }

@@ -17,19 +17,29 @@ import (
 	"zodbrepl/restore/export"
 )
 
-// PrintExport prints a result. isNewest says that no moment was given.
-func PrintExport(w io.Writer, r export.Result, isNewest bool) {
+// ExportRequest is what a person has given to export.
+type ExportRequest struct {
+	IsNewest    bool // no moment
+	IsFileGiven bool // --data
+}
+
+// PrintExport prints a result.
+func PrintExport(w io.Writer, r export.Result, asked ExportRequest) {
 	name, verb := cmp.Or(r.Path, "the object"), "exported"
 	if r.DryRun {
 		verb = "would export"
 	}
-	if isNewest {
+	if asked.IsNewest {
 		printFate(w, r)
 	}
 	plain.Fprintf(w, "%s %s (oid %#x, %s) as of transaction %s (%s)\n", verb, name, uint64(r.OID), r.Class, r.LastTID,
 		ui.TimeText(r.LastTime))
 	plain.Fprintf(w, "%s: %s, %s, %s, from %s\n", cmp.Or(r.Output, "the export"), units.Bytes(r.Size),
 		fault.Count(r.Objects, "object"), fault.Count(r.Blobs, "blob"), r.Repository+r.Data)
+	if r.Data != "" && !asked.IsFileGiven {
+		plain.Fprintf(w, "%d of %s and %d of %s verified with the backups: the live Data.fs has no checksums\n",
+			r.VerifiedObjects, fault.Count(r.Objects, "object"), r.VerifiedBlobs, fault.Count(r.Blobs, "blob"))
+	}
 	if r.LackingBlobs > 0 {
 		plain.Fprintf(w, "exported as empty files: %s\n", fault.Count(r.LackingBlobs, "blob"))
 	}

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/restore/export"
+)
+
+func TestAConfiguredExportNeedsNoBackupFirst(t *testing.T) {
+	s := newContentSite(t, "directory")
+	exported := func(line string) (res export.Result) {
+		out := s.run(0, "export --json --dry-run --log-format json "+line)
+		require.NoError(t, json.Unmarshal([]byte(out[lastDocument(out):]), &res), out)
+		return res
+	}
+	s.store(graphtest.SmallTree(docsOID, "a.pdf", fileOID, "new", filestorage.OID(9)), graphtest.Item(9))
+	removal := s.store(graphtest.SmallTree(docsOID, "new", filestorage.OID(9)))
+
+	res := exported("--removed-in " + removal.String())
+	require.Equal(t, []any{"/docs/a.pdf", "", int64(1)}, []any{res.Path, res.Data, res.VerifiedBlobs})
+	require.NotEmpty(t, res.Chain)
+	require.Contains(t, s.run(0, "export /docs/new -o new.zexp"), "0 of 1 object and 0 of 0 blobs verified")
+	require.NotContains(t, s.run(0, "export /docs/new -o new.zexp -f "+s.data), "verified")
+	s.run(1, "export /docs/new -o new.zexp --at latest")
+	s.run(1, "export /docs/new -o new.zexp -r repo")
+
+	require.NoError(t, os.RemoveAll("repo"))
+	require.Equal(t, s.dir, exported("/docs/a.pdf").Repository)
+	require.NotEmpty(t, exported("/docs/new").Data)
+
+	s.configure("scratch: " + t.TempDir())
+	for range 2 { // without a repository, and with an empty one
+		for _, line := range []string{"/docs/new", "/docs/new --at now", "--removed-in " + removal.String()} {
+			require.NotEmpty(t, exported(line).Data, line)
+		}
+		require.NoError(t, os.RemoveAll(s.dir))
+		require.NoError(t, os.MkdirAll("repo", 0o700))
+	}
+}
+
+// lastDocument returns where the result begins in an output that has lines of a log before it.
+func lastDocument(out string) int { return max(strings.Index(out, "{\n"), 0) }
+
+func TestASearchNamesTheOptionThatOpensACopy(t *testing.T) {
+	s := newContentSite(t, "encrypted directory")
+	s.store(graphtest.SmallTree(docsOID, "page", pageOID))
+	s.run(0, "backup")
+	require.NoError(t, s.g.Pack(s.g.LastTID()))
+	s.run(0, "backup")
+	s.configure("scratch: " + t.TempDir())
+	s.run(0, "prune --keep-last 1")
+
+	for target, option := range map[string]string{
+		"targets: ['WRITE']": "--key",
+		"targets: ['sftp://localhost/x']\nssh-command: " + t.TempDir() + "/missing": "--ssh-command",
+	} {
+		s.configure(target + "\nscratch: " + t.TempDir())
+		for line, code := range map[string]int{"dump /docs/a.pdf -o a": 1, "export /docs/a.pdf -o a.zexp": 1,
+			"show /docs/a.pdf --history": 1, "show /docs --history": 0, "ls --deleted": 0, "find a.pdf": 0} {
+			out := s.run(code, line)
+			require.Contains(t, out, option, line)
+			require.NotRegexp(t, "spelling|with -r", out, line)
+		}
+	}
+
+	s.configure("targets: ['WRITE']\nscratch: " + t.TempDir())
+	require.Contains(t, s.run(1, "dump /docs/page/title -o a"), "dump --field")
+	require.Contains(t, s.run(0, "ls --deleted --key keys/recovery.key --scratch missing"), "--scratch DIR")
+	s.run(0, "export /docs/a.pdf -o a.zexp --key keys/recovery.key")
+	require.NoError(t, os.RemoveAll("repo"))
+	require.NoError(t, os.Remove(s.data))
+	require.Contains(t, s.run(1, "dump /docs/page -o a"), "--key")
+}
+
+func TestASealedJournalIsUnknownOnlyIfItHasLaterTransactions(t *testing.T) {
+	const warning = "it is not known whether another copy has more"
+	s := newContentSite(t, "encrypted directory")
+	s.configure("targets: ['WRITE']\nscratch: " + t.TempDir())
+	require.NoError(t, os.CopyFS("behind", os.DirFS("repo")))
+	live := s.start("backup --live")
+	until(t, "a journal", func() bool { return app.IsPresent("repo/journal") })
+	s.store(graphtest.Item(pageOID, "title", "Second"))
+	until(t, "both journals have the commit", func() bool {
+		return s.hasTitle("repo", "Second") && s.hasTitle("READ", "Second")
+	})
+
+	later := " --at " + time.Now().Add(time.Second).UTC().Format(time.RFC3339)
+	require.NotContains(t, s.run(0, "dump /docs/a.pdf -o a"+later), warning)
+	require.NotContains(t, s.run(0, "export /docs/a.pdf -o a.zexp"+later), warning)
+	require.Contains(t, s.run(0, "export /docs/a.pdf -o a.zexp --storage main -r behind"+later), warning)
+	s.stop(live)
+}
+
+func (s *contentSite) hasTitle(repository, title string) bool {
+	var res struct{ Item struct{ Title string } }
+	out := s.run(0, "show /docs/page --json --log-format json --scratch . -r "+repository)
+	return json.Unmarshal([]byte(out[lastDocument(out):]), &res) == nil && res.Item.Title == title
+}

@@ -1,0 +1,369 @@
+package browse
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/fixtures"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/restoretest"
+)
+
+// otherCopies implements catalog.OtherCopies.
+type otherCopies struct {
+	all   []backend.Source
+	notes []string
+}
+
+func (o *otherCopies) Open(context.Context, backend.Source) []backend.Source { return o.all }
+func (o *otherCopies) Failed(_ backend.Source, err error)                    { o.notes = append(o.notes, err.Error()) }
+func (o *otherCopies) Unsearched() []string                                  { return o.notes }
+
+// readingEachChain returns the result of a question whose search skips only the beginnings of later chains.
+func readingEachChain[T any](ask func() T) T {
+	skipsOverlaps = false
+	defer func() { skipsOverlaps = true }()
+	return ask()
+}
+
+// past is a database whose root has the items n10, n11 and so on, each with that number as its oid.
+type past struct {
+	*site
+	items    map[oid]bool
+	last     oid
+	states   []pastState // after each transaction of the present history
+	others   []backend.Source
+	hasSplit bool // two masters have written at the same time
+}
+
+type pastState struct {
+	tid   filestorage.TID
+	data  []byte
+	items map[oid]bool
+}
+
+func newPast(t *testing.T) *past {
+	p := &past{site: &site{Vault: restoretest.NewVault(t)}, items: map[oid]bool{}, last: 9}
+	p.create()
+	return p
+}
+
+func (p *past) change(records ...fixtures.Record) {
+	var entries []any
+	for _, id := range slices.Sorted(maps.Keys(p.items)) {
+		entries = append(entries, fmt.Sprint("n", uint64(id)), id)
+	}
+	tid := p.commit(fmt.Sprint("user", len(p.states)), append(records, graphtest.Mapping(0, entries...))...)
+	p.states = append(p.states, pastState{tid, p.Bytes(), maps.Clone(p.items)})
+}
+
+func (p *past) edited(id oid) fixtures.Record { return item(id, "title", p.Clock.String()) }
+
+func (p *past) create() {
+	p.last++
+	p.items[p.last] = true
+	p.change(p.edited(p.last))
+}
+
+func (p *past) remove(id oid) {
+	delete(p.items, id)
+	p.change()
+}
+
+// packKeeping packs all but the last transactions, and backs up the result.
+func (p *past) packKeeping(transactions int, change ...func(*incremental.BackupOptions)) {
+	require.NoError(p.T, p.G.Pack(p.states[max(len(p.states)-1-transactions, 0)].tid))
+	require.NoError(p.T, os.RemoveAll(p.G.Path()+".old"))
+	p.Backup(change...)
+}
+
+// rollBack abandons the last transactions, as a recovery does, or a failover to a standby that lags.
+func (p *past) rollBack(transactions int) {
+	p.states = p.states[:max(len(p.states)-transactions, 1)]
+	state := p.states[len(p.states)-1]
+	require.NoError(p.T, p.G.Close())
+	require.NoError(p.T, os.WriteFile(p.G.Path(), state.data, 0o600))
+
+	g, err := fixtures.Open(p.G.Path(), fixtures.Options{NoSync: true, Now: p.Now})
+	require.NoError(p.T, err)
+	p.G, p.items = g, maps.Clone(state.items)
+	p.Backup(restoretest.Replaced)
+}
+
+// copyAndPrune leaves the older chains only in a new copy. Without a log, that copy is one of repozo.
+func (p *past) copyAndPrune(keep int, hasLog bool) {
+	other := backend.Dir(p.T.TempDir())
+	require.NoError(p.T, os.CopyFS(string(other), os.DirFS(string(p.Repo))))
+	if !hasLog {
+		require.NoError(p.T, os.RemoveAll(other.Path("log")))
+	}
+	p.others = append(p.others, other)
+
+	_, err := retention.Prune(p.T.Context(), p.Repo, retention.Options{Keep: retention.Keep{Last: keep}, Now: p.Now})
+	require.NoError(p.T, err)
+}
+
+// splitOff adds the copy of a former master that has gone on for a while. Its clock is half a minute ahead.
+func (p *past) splitOff(transactions int) {
+	former := &past{site: &site{Vault: restoretest.NewVault(p.T)}, items: maps.Clone(p.items), last: p.last + 100,
+		states: slices.Clone(p.states)}
+	former.Clock = p.Clock.Add(30 * time.Second)
+	former.rollBack(0)
+	for range transactions {
+		former.Tick()
+		former.create()
+	}
+	former.Backup(restoretest.AsFull)
+	require.NoError(p.T, former.G.Close())
+	p.others = append(p.others, former.Repo)
+	p.hasSplit = true
+}
+
+func (p *past) step(rng *rand.Rand) {
+	ids := slices.Sorted(maps.Keys(p.items))
+	switch n := rng.IntN(41); {
+	case n < 8 || len(ids) == 0:
+		p.create()
+	case n < 16:
+		p.change(p.edited(ids[rng.IntN(len(ids))]))
+	case n < 22:
+		p.remove(ids[rng.IntN(len(ids))])
+	case n < 33:
+		p.Backup()
+		p.packKeeping(3 + rng.IntN(4))
+	case n < 35: // the last transactions are in no chain
+		p.packKeeping(rng.IntN(2), restoretest.Replaced)
+	case n < 36:
+		p.Backup(restoretest.AsFull)
+	case n < 38:
+		p.Backup()
+		p.rollBack(1 + rng.IntN(3))
+	case n == 40:
+		p.Backup()
+		p.splitOff(1 + rng.IntN(12))
+	default:
+		p.Backup()
+		p.copyAndPrune(1+rng.IntN(3), n < 39)
+	}
+}
+
+// findings returns all that the searches find, without the chains in which they find it.
+func (p *past) findings(change ...func(*Request)) (all []string, chains int) {
+	note := func(a Answer, err error, rows ...string) {
+		all = append(all, fmt.Sprint(err, a.Path, a.LastTID, a.Removal, a.Problems, a.Warnings))
+		all = append(all, rows...)
+		chains += p.chains
+	}
+	change = append(change, func(r *Request) { r.Others = &otherCopies{all: p.others} })
+
+	l, err := Removed(p.T.Context(), p.ask("/", change...), nil)
+	var rows []string
+	for _, r := range l.Removed {
+		rows = append(rows, fmt.Sprint(r.Path, r.Title, r.LastTID, r.By, r.IsMoved))
+	}
+	slices.Sort(rows)
+	if !p.hasSplit { // the rows that only a former master's chain yields depend on the file that is read after it
+		note(l.Answer, err, append(rows, l.Since.String())...)
+	}
+
+	changes := p.ask("", change...)
+	changes.Since = cmp.Or(changes.Since, p.states[0].tid)
+	l, err = Changes(p.T.Context(), changes, func(*Listing, []ChangedItem) error { return nil })
+	rows = nil
+	for _, c := range l.Changed {
+		rows = append(rows, fmt.Sprint(c.Path, c.Kind, c.Users, c.LastChange))
+	}
+	note(l.Answer, err, append(rows, l.Since.String())...)
+
+	for id := oid(10); id <= p.last; id += 3 {
+		o, err := History(p.T.Context(), p.ask(fmt.Sprint("/n", uint64(id)), change...))
+		if err != nil {
+			err = fmt.Errorf("exit code %d", fault.ExitCode(err))
+		}
+		note(o.Answer, err, o.Item.Title, fmt.Sprint(o.Revisions))
+	}
+	return all, chains
+}
+
+func TestASearchFindsTheSameWithAndWithoutSkippingChains(t *testing.T) {
+	testkit.Check(t, 15, func(rt *rapid.T) {
+		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 0))
+		p := newPast(t)
+		defer func() { p.G.Close() }()
+		for range 45 {
+			p.step(rng)
+		}
+		p.Backup()
+		p.create()
+		if rng.IntN(2) == 0 {
+			restoretest.WriteJournal(t, p.Repo, p.G.Path(), "", p.Repo)
+		}
+
+		moment := p.states[rng.IntN(len(p.states))].tid
+		source := []func(*Request){func(*Request) {}, onlyRepository}[rng.IntN(2)]
+		limited := []func(*Request){at(moment), since(moment)}[rng.IntN(2)]
+		for _, period := range []func(*Request){func(*Request) {}, limited} {
+			got, skipping := p.findings(source, period)
+			each := 0
+			want := readingEachChain(func() (want []string) {
+				want, each = p.findings(source, period)
+				return want
+			})
+			require.Equal(rt, want, got)
+			require.LessOrEqual(rt, skipping, each)
+		}
+	})
+}
+
+// newNightly returns a database that lost one item each night, and was then packed to the last seven nights.
+func newNightly(t *testing.T, nights int) *past {
+	p := newPast(t)
+	for range nights {
+		p.create()
+	}
+	for night := range oid(nights) {
+		p.remove(10 + night)
+		p.Backup()
+		p.packKeeping(7)
+	}
+	return p
+}
+
+// fullBackups returns the paths of the files that begin the chains, the oldest first.
+func (p *past) fullBackups() (paths []string) {
+	for _, inc := range p.Increments() {
+		if inc.Start == 0 {
+			paths = append(paths, p.Repo.Path(inc.File))
+		}
+	}
+	return paths
+}
+
+// meteredSource counts the bytes of the full backups that are opened.
+type meteredSource struct {
+	backend.Dir
+	bytes atomic.Int64
+}
+
+func (m *meteredSource) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	if fi, err := os.Stat(m.Path(name)); err == nil && strings.HasSuffix(name, ".fsz") {
+		m.bytes.Add(fi.Size())
+	}
+	return m.Dir.Open(ctx, name)
+}
+
+// announced returns the rows of a search for removals, and how many chains it announces and reads.
+func (p *past) announced(change ...func(*Request)) (rows []string, announced string, read int) {
+	rows, _ = p.removed("/", append(change, func(r *Request) {
+		r.Tell = func(line string) {
+			read += strings.Count(line, "of scratch space")
+			if m := regexp.MustCompile(`goes on in (\d+) earlier`).FindStringSubmatch(line); m != nil {
+				announced += m[1] + " "
+			}
+		}
+	})...)
+	return rows, strings.TrimSpace(announced), read
+}
+
+func TestASearchOfNightlyPacksReadsOneChainOfSevenAndAnnouncesThat(t *testing.T) {
+	p := newNightly(t, 24)
+	total := int64(0)
+	for _, path := range p.fullBackups() {
+		total += int64(len(restoretest.Read(t, path)))
+	}
+
+	source := &meteredSource{Dir: p.Repo}
+	rows, announced, read := p.announced(func(r *Request) { r.Repository = source })
+	require.Equal(t, []any{24, "4", 4}, []any{len(rows), announced, read})
+	require.Positive(t, source.bytes.Load())
+	require.Less(t, source.bytes.Load(), total/4)
+
+	for nights, chains := range map[int]int{7: 0, 8: 1, 14: 1, 15: 2} {
+		rows, announced, read = p.announced(since(p.states[len(p.states)-1-nights].tid))
+		require.Equal(t, []any{nights, strings.TrimPrefix(fmt.Sprint(chains), "0"), chains},
+			[]any{len(rows), announced, read}, "since %d nights", nights)
+	}
+}
+
+func TestAChainThatCannotBeReadReplacesNoOther(t *testing.T) {
+	p := newNightly(t, 12)
+	fulls := p.fullBackups()
+	damaged := fulls[len(fulls)-1-7] // the one that would follow Data.fs
+	require.NoError(t, os.Chmod(damaged, 0o600))
+	restoretest.Overwrite(t, damaged, 40, []byte("damage"))
+
+	rows, l := p.removed("/")
+	require.Len(t, rows, 12)
+	require.NoError(t, l.Err())
+}
+
+func TestADamagedRecordIsLookedForInTheChainsThatWouldBeSkipped(t *testing.T) {
+	p := newNightly(t, 12)
+	p.change(item(p.last, "text", strings.Repeat("x", 70<<10))) // the end of Data.fs still matches its backup
+	p.Backup()
+	root := graphtest.Mapping(0, "n20", oid(20), "n21", oid(21), "n22", oid(22)).Data // two removals ago
+	restoretest.Overwrite(t, p.G.Path(), int64(bytes.Index(p.Bytes(), root)), []byte{0xff, 0xff, 0xff})
+
+	rows, l := p.removed("/")
+	require.ErrorIs(t, l.Err(), fault.Corrupt)
+	require.Len(t, rows, 12)
+	require.NotContains(t, fmt.Sprint(rows), `by ""`)
+}
+
+func TestTheChainOfAFormerMasterReplacesNoOther(t *testing.T) {
+	p := newNightly(t, 10)
+	p.splitOff(12)
+	for range 3 {
+		p.create()
+		p.packKeeping(1)
+	}
+
+	got, _ := p.findings()
+	want := readingEachChain(func() []string {
+		want, _ := p.findings()
+		return want
+	})
+	require.Equal(t, want, got)
+}
+
+func TestAnAbandonedChainIsReadAndTheAnnouncementCorrected(t *testing.T) {
+	p := newNightly(t, 12)
+	p.remove(p.last)
+	p.Backup()
+	p.rollBack(1)
+	p.change(p.edited(p.last))
+	p.Backup()
+	p.packKeeping(7)
+
+	rows, announced, read := p.announced(onlyRepository)
+	require.Contains(t, rows, fmt.Sprintf(`/n%d by "user25" moved true`, uint64(p.last)))
+	require.Equal(t, []any{"3 3", 5}, []any{announced, read}, "the first chain, one of three, and three more")
+}
+
+func TestAnExactMomentDoesNotHideTheEarlierChains(t *testing.T) {
+	p := newNightly(t, 12)
+	rows, l := p.removed("/", onlyRepository, at(p.G.LastTID()), func(r *Request) { r.At.Exact = true })
+	require.Len(t, rows, 12)
+	require.Empty(t, l.Warnings)
+}
