@@ -21,7 +21,7 @@ import (
 func lsCommand() *app.Command {
 	return lookCommand(&app.Command{
 		Name:  "ls",
-		Usage: "list a folder of the site as it is or was, or what was deleted",
+		Usage: "list a folder as it is or was, or what was changed or deleted",
 		Text: `Lists the items in a folder, with their type, their title, the size of their
 files, and who changed them last. For the backups themselves, use list.
 At a terminal, the content of a site comes before its tools.

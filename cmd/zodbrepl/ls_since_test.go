@@ -58,6 +58,7 @@ func TestAPeriodWithoutTransactionsHasAClearAnswer(t *testing.T) {
 	last := s.store(graphtest.Item(pageOID, "title", "Second")).String()
 
 	require.Contains(t, s.run(0, "ls --json --since "+last), `"changed_items": []`)
+	require.NotContains(t, s.run(0, "ls --json"), "changed_items")
 	require.Contains(t, s.run(0, "ls --since now"), "0 items changed")
 	require.Contains(t, s.run(0, "ls --since yesterday"), "  created by ")
 	require.Contains(t, s.run(0, "ls --since before:"+last), "1 item changed")

@@ -10,6 +10,12 @@ import (
 	"zodbrepl/internal/browse/timeline"
 )
 
+// Period has the items that were changed after the tid After, and up to the last transaction of its Listing.
+type Period struct {
+	Changed []ChangedItem   `json:"changed_items,omitzero"`
+	After   filestorage.TID `json:"since_tid,omitzero"`
+}
+
 // maxChanges is how many items Changes lists. It is a variable for tests.
 var maxChanges = 20_000
 
@@ -33,8 +39,8 @@ func Changes(ctx context.Context, r Request, each func(*Listing, []ChangedItem) 
 		q.warn("transactions before %s are not known, so the list is complete only from there: %s", tidText(q.reached),
 			q.top.whyNoEarlier(ctx))
 	}
-	q.Listing.Since = cmp.Or(q.Listing.Since, q.reached)
-	q.Changed = append([]ChangedItem{}, q.work.changedItems(func(*workItem) bool { return true })...)
+	q.Since = cmp.Or(q.Since, q.reached)
+	q.Changed = q.work.changedItems(func(*workItem) bool { return true })
 	q.dropOtherLogins()
 	return q.Listing, q.pass(func(*workItem) bool { return true })
 }
@@ -53,7 +59,8 @@ type changeSearch struct {
 }
 
 func newChangeSearch(r Request, each func(*Listing, []ChangedItem) error) *changeSearch {
-	q := &changeSearch{Listing: Listing{After: r.Since}, each: each, passed: map[*workItem]bool{}}
+	q := &changeSearch{each: each, passed: map[*workItem]bool{}}
+	q.Period = &Period{After: r.Since}
 	q.work = newWorkSearch(r, &q.Answer, maxChanges)
 	q.work.isRestricted = r.Path != "" || r.OID != nil
 
@@ -135,7 +142,7 @@ func (q *changeSearch) noteLimits(w window) {
 	if !w.hasGap {
 		return
 	}
-	q.Listing.Since = cmp.Or(q.Listing.Since, q.reached)
+	q.Since = cmp.Or(q.Since, q.reached)
 
 	const gap = "no backup has the transactions between %s and %s, so the list is complete only from there: "
 	if w.lastTID < q.After {

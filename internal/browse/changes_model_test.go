@@ -230,8 +230,8 @@ func (e *editedSite) period(first, last int) editedPeriod {
 	return editedPeriod{e.states[first : last+1], e.states[first], e.states[last]}
 }
 
-// departures returns the states before the transactions that took an item out of a folder for good, the last first, and
-// the user of the last one.
+// departures returns the states before the transactions that took an item out of a folder for good, the last first,
+// and the user of the last one.
 func (p editedPeriod) departures(i int) (before []editedState, user string) {
 	for n := len(p.states) - 1; n > 0; n-- {
 		st, earlier := p.states[n], p.states[n-1]

@@ -1,6 +1,7 @@
 package browse
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/testing/testkit"
 )
@@ -47,6 +49,17 @@ func randomHistory(t *testing.T, seed uint64, hasGaps bool) *editedSite {
 	return e
 }
 
+// requireFound requires that the paths of a row lead a search to its item.
+func (e *editedSite) requireFound(t require.TestingT, row ChangedItem) {
+	for _, path := range []string{row.Path, cmp.Or(row.FormerPath, row.Path)} {
+		var a Answer
+		s := newSearch(e.ask(path), &a)
+		s.goesOn = true
+		require.NoError(t, s.once(e.T.Context(), func(*timeline.File, *graph.Found) error { return nil }), row)
+		require.Equal(t, row.OID, a.OID, path)
+	}
+}
+
 func TestChangesAcrossPacksAreThoseOfTheWholeHistory(t *testing.T) {
 	testkit.Check(t, 50, func(rt *rapid.T) {
 		e := randomHistory(t, rapid.Uint64().Draw(rt, "seed"), false)
@@ -70,6 +83,9 @@ func TestChangesAcrossPacksAreThoseOfTheWholeHistory(t *testing.T) {
 			require.Equal(rt, changeLines(p.rows(target)), changeLines(l.Changed), "%d to %d %s", first, last, path)
 			require.Empty(rt, l.Problems)
 			require.Zero(rt, l.Since)
+			if options == nil && len(l.Changed) > 0 {
+				e.requireFound(rt, l.Changed[e.rng.IntN(len(l.Changed))])
+			}
 		}
 	})
 }
@@ -114,6 +130,7 @@ func TestChangesClaimNothingThatNoBackupShows(t *testing.T) {
 
 func TestAChangeOfAnyPartIsFound(t *testing.T) {
 	const notes, bucket, field, part, other = free, free + 1, free + 2, free + 3, free + 4
+	const ofArchetypes = "Archetypes.storage.AnnotationStorage-"
 	annotated := item(page, "portal_type", "Document", "_at_uid", "a", "__annotations__", notes)
 	tree := object(notes, "BTrees.OOBTree\nOOBTree", tuple{tuple{bucket}, bucket})
 	having := func(key string, value any) fixtures.Record {
@@ -131,22 +148,24 @@ func TestAChangeOfAnyPartIsFound(t *testing.T) {
 		want   []string
 	}{
 		"a blob of Archetypes": {[]fixtures.Record{annotated, tree, item(field, "blob", part), blob,
-			having("Archetypes.storage.AnnotationStorage-file", field)}, blob,
+			having(ofArchetypes+"file", field)}, blob,
 			[]string{"changed /Plone/news/page [editor] [file]"}},
 		"a text of Archetypes": {[]fixtures.Record{annotated, tree, text("a"),
-			having("Archetypes.storage.AnnotationStorage-text", field)}, text("b"),
-			[]string{"changed /Plone/news/page [editor] [__annotations__[Archetypes.storage.AnnotationStorage-text]]"}},
+			having(ofArchetypes+"text", field)}, text("b"),
+			[]string{"changed /Plone/news/page [editor] [__annotations__[" + ofArchetypes + "text]]"}},
 		"a plain annotation": {[]fixtures.Record{annotated, tree, having("a", 1)}, having("a", 2),
 			[]string{"changed /Plone/news/page [editor] [__annotations__[a]]"}},
 		"no portlet": {[]fixtures.Record{annotated, tree, having("plone.portlets.contextassignments", field),
 			mapping(field)}, mapping(field, "a", 1), nil},
 		"no order of a folder": {[]fixtures.Record{annotated, tree, having("plone.folder.ordered.order", 1)},
 			having("plone.folder.ordered.order", 2), nil},
-		"a part that two items have": {[]fixtures.Record{holding(page), holding(pdf), item(field, "_blob", part), blob},
-			blob, []string{"changed /Plone/news/a.pdf [editor] [rows]", "changed /Plone/news/page [editor] [rows]"}},
+		"a part that two items have": {[]fixtures.Record{holding(page), holding(pdf), item(field, "_blob", part),
+			blob}, blob,
+			[]string{"changed /Plone/news/a.pdf [editor] [rows]", "changed /Plone/news/page [editor] [rows]"}},
 		"an item that two folders have": {[]fixtures.Record{smallTree(ploneTree, "a", other, "news", news),
-			item(other, "_tree", field), smallTree(field, "link", page)}, document("Second"),
-			[]string{"changed /Plone/a/link [editor] [title]"}},
+			item(other, "_tree", field), smallTree(field, "b", notes), item(notes, "_tree", part),
+			smallTree(part, "link", page)}, item(pageText, "value", "two"),
+			[]string{"changed /Plone/a/b/link [editor] [text]"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSite(t)
@@ -252,6 +271,24 @@ func TestChangesInAGapAreFoundByItsTwoStates(t *testing.T) {
 	require.Contains(t, changeLines(s.changes("", after+1).Changed), "unknown /Plone/news/new [editor] []")
 }
 
+func TestAnAbandonedHistoryIsNoPartOfThePeriod(t *testing.T) {
+	former := newSite(t)
+	r := former.ask("", onlyFile, since(former.G.LastTID()))
+	common := former.commit("editor", document("Second"))
+	former.commit("editor", document("Lost"))
+
+	require.NoError(t, r.Each(t.Context(), func(f *timeline.File) (bool, error) {
+		for packedTo, continues := range map[filestorage.TID]bool{common: true, common + 1: false} {
+			q := newChangeSearch(r, nil)
+			q.work.windows, q.reached = 1, packedTo
+			_, isNext, err := q.windowIn(t.Context(), f)
+			require.NoError(t, err)
+			require.Equal(t, continues, isNext)
+		}
+		return false, nil
+	}))
+}
+
 func TestAnUnreadableEarlierStateIsNoCreation(t *testing.T) {
 	s := newSite(t)
 	after := s.commit("editor", object(page, "site\nItem", raw("\xff")))
@@ -274,5 +311,23 @@ func TestAPathIsNotLimitedByChangesElsewhere(t *testing.T) {
 	l := s.changes("/Plone/news", after)
 	require.Equal(t, []string{"changed /Plone/news/page [editor] [title]"}, changeLines(l.Changed))
 	require.NoError(t, l.Err())
-	require.Contains(t, s.changes("", after, byOID(pageText)).Warnings[0], "no folder has oid 0x7")
+}
+
+func TestAnItemThatLeftAPathIsNotDroppedSilently(t *testing.T) {
+	defer func(limit int) { maxChanges = limit }(maxChanges)
+	maxChanges = 1
+	s := newSite(t)
+	after := s.G.LastTID()
+	s.commit("editor", smallTree(ploneTree, "news", news, "page", page), smallTree(newsTree, "a.pdf", pdf))
+	s.backup()
+	s.pack()
+	s.commit("editor", document("Second"), smallTree(ploneTree, "a", free, "news", news, "page", page),
+		zopeFile(free, 1, "x"))
+
+	require.ErrorIs(t, new(s.changes("/Plone/news", after)).Err(), errTooManyOutside)
+}
+
+func TestNothingIsBelowAPartOfAnItem(t *testing.T) {
+	s := newSite(t)
+	require.Contains(t, s.changes("", s.G.LastTID(), byOID(pageText)).Warnings[0], "no folder has oid 0x7")
 }

@@ -37,9 +37,7 @@ type Listing struct {
 	Items []Item `json:"items"` // List passes them on instead
 	Answer
 	Removed []Removal `json:"removed_items,omitempty"`
-	// Changed are the items that were changed after the tid After, up to LastTID.
-	Changed []ChangedItem   `json:"changed_items,omitzero"`
-	After   filestorage.TID `json:"since_tid,omitzero"`
+	*Period           // only of Changes
 	// Since is the transaction before which removals or changes may be missing; 0: all that were asked for are known.
 	Since filestorage.TID `json:"known_since_tid,omitzero"`
 	// Lost is set for a file that rejoin has saved, if the request has no object and no moment.

@@ -35,6 +35,7 @@ type itemState struct {
 	digests     map[string]uint64 // of what people edit; nil: the item does not exist, or cannot be read
 	isMissing   bool
 	own, newest filestorage.Record
+	unread      error // about a part
 }
 
 var stateSeed = maphash.MakeSeed()
@@ -67,12 +68,17 @@ func (s *workSearch) state(ctx context.Context, v graph.View, it *workItem) item
 	if s.fails(ctx, it, err) {
 		return itemState{}
 	}
-	return itemState{digests: c.EditedDigests(), own: c.Record(), newest: w.LastRecord()}
+	return itemState{digests: c.EditedDigests(), own: c.Record(), newest: w.LastRecord(), unread: c.Unread}
 }
 
-// beginEdits takes an item through the first window.
+// beginEdits takes an item through the first window, if the period has written it.
 func (s *workSearch) beginEdits(ctx context.Context, it *workItem, row *ChangedItem) {
 	last := s.state(ctx, s.end, it)
+	s.fails(ctx, it, last.unread)
+	if last.newest.TID <= s.Since {
+		return
+	}
+
 	it.edits = &edits{}
 	s.rewind(ctx, it, row, last.digests, last)
 	if it.edits.packed == nil {
@@ -180,9 +186,9 @@ func (s *workSearch) beginInGap(it *workItem) {
 	}
 }
 
-// isNothing reports whether an item is as it was when the period began. e is nil if it was not written.
+// isNothing reports whether an item is as it was when the period began.
 func (e *edits) isNothing(row *ChangedItem) bool {
-	return e == nil || e.kind == Changed && e.packed == nil && row.LastChange == nil
+	return e.kind == Changed && e.packed == nil && row.LastChange == nil
 }
 
 // complete gives a row its kind. A packed transaction counts as an edit if no window has shown the state before it.

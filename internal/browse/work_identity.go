@@ -10,8 +10,8 @@ import (
 	"zodbrepl/internal/browse/graph"
 )
 
-// After a pack, ZODB gives out oids again. So a workSearch closes each item when it comes to its creation, and takes an
-// object with that oid in an earlier window for another item.
+// After a pack, ZODB gives out oids again. So a workSearch closes each item when it comes to its creation, and takes
+// an object with that oid in an earlier window for another item.
 
 // closeCreated closes the items that the window has created, and notes the identity of the others.
 func (s *workSearch) closeCreated(ctx context.Context) error {

@@ -19,10 +19,12 @@ func (s *workSearch) add(ctx context.Context, it *workItem, v graph.View) error 
 	}
 	row := &ChangedItem{Item: Item{Name: at.name, Path: at.path(), OID: it.oid}}
 
-	if it.isWritten {
+	if s.windows == 1 && !it.isGone {
 		s.beginEdits(ctx, it, row)
 	}
-	if ctx.Err() != nil || s.packedTo == 0 && !it.isGone && !it.hasArrived && it.edits.isNothing(row) {
+	// If it was written, an earlier window that finds it moved does not have its last state.
+	isUnchanged := it.edits == nil || s.packedTo == 0 && it.edits.isNothing(row)
+	if ctx.Err() != nil || isUnchanged && !it.isGone && !it.hasArrived {
 		it.edits = nil
 		return ctx.Err()
 	}

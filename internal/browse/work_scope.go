@@ -26,9 +26,8 @@ type scope struct {
 type scoped struct {
 	isBelow bool // it is or was the target, at the target's path, or below either
 	isAbove bool // the target was deleted with it
-	// isDeferred reports that its examination was put off. If it has no row after that window, it never gets one.
-	isDeferred bool
-	isDropped  bool // it was deferred when there were too many
+	// isDropped reports that it was not examined in the window that has its last state, because it was not wanted.
+	isDropped bool
 }
 
 // deferredItem is an item with the view that has its last state.
@@ -47,14 +46,13 @@ func (s *workSearch) restrictTo(found *graph.Found) {
 
 // examine gives an item its row, now or at the end of the window. v has its last state.
 func (s *workSearch) examine(ctx context.Context, it *workItem, v graph.View) error {
-	if it.row != nil || it.isDeferred {
+	if it.row != nil || it.isDropped {
 		return nil
 	}
 	if it.isWanted() {
 		return s.add(ctx, it, v)
 	}
 
-	it.isDeferred = true
 	s.deferred = append(s.deferred, deferredItem{it, v})
 	return nil
 }
@@ -77,8 +75,9 @@ func (s *workSearch) examineDeferred(ctx context.Context) error {
 
 	deferred := s.deferred
 	s.deferred = nil
+	isLastWindow := s.packedTo == 0 || s.Repository == nil && s.Others == nil
 	for _, d := range deferred {
-		if !d.isWanted() && (s.packedTo == 0 || s.spareRows == s.limit) {
+		if !d.isWanted() && (isLastWindow || s.spareRows == s.limit) {
 			d.isDropped = true
 			continue
 		}

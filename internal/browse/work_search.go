@@ -9,15 +9,16 @@ import (
 	"zodbrepl/internal/browse/graph"
 )
 
-// workSearch compares the items at the end of a period with those at its beginning. It reads the period in windows, one
-// for each file, the newest first:
+// workSearch compares the items at the end of a period with those at its beginning. It reads the period in windows,
+// one for each file, the newest first:
 //
 //	     since                 a pack               a pack      the end
 //	-------|---------------------|--------------------|-----------|
 //	         an earlier chain       the last chain       Data.fs
 //
 // A pack keeps the tid of each current record. So the first window shows all items and containers that the period can
-// have changed, and the others only take these further back. Nothing that is kept between two windows refers to a file.
+// have changed, and the others only take these further back. Nothing that is kept between two windows refers to
+// a file.
 type workSearch struct {
 	Request
 	answer *Answer
@@ -70,7 +71,6 @@ type workItem struct {
 	identity graph.Identity // at the beginning of the last window; zero: it cannot be read
 	// isVisited reports that its last state was searched for members, and isGone that the period ends without it.
 	isVisited, isGone bool
-	isWritten         bool // after the beginning of the period
 
 	row     *ChangedItem // its last state, and the edits so far; nil: it was not examined
 	edits   *edits       // nil: it was not written, or is gone
@@ -188,24 +188,19 @@ func (s *workSearch) visit(ctx context.Context, it *workItem, depth int) error {
 	it.isVisited = true
 	s.advance()
 
-	w := s.end.Walk(ctx)
-	c, err := s.readEdited(w, it)
+	x, err := s.end.Walk(ctx).Object(it.oid)
 	if err == nil && depth > maxDepth {
 		err = errTooDeep
 	}
-	if s.fails(ctx, it, err) || c.IsCatalog() {
+	if s.fails(ctx, it, err) || s.isCatalog(ctx, it, x) {
 		return ctx.Err()
 	}
-	s.fails(ctx, it, c.Unread)
-	if it.isBelow && c.MayHaveUnlisted() {
+	if it.isBelow && x.MayHaveUnlisted() {
 		s.answer.warnOfUnlisted(ctx, s.end, it.path(), it.oid, s.isZope)
 	}
 
-	it.isWritten = w.LastRecord().TID > s.Since
-	if it.isWritten || it.hasArrived {
-		err = s.examine(ctx, it, s.end)
-	}
-	if err != nil || s.isZope && !c.IsContainer() {
+	err = s.examine(ctx, it, s.end)
+	if err != nil || s.isZope && !x.IsContainer() {
 		return cmp.Or(err, ctx.Err())
 	}
 
@@ -219,6 +214,16 @@ func (s *workSearch) visit(ctx context.Context, it *workItem, depth int) error {
 		}
 		return s.visit(ctx, child, depth+1)
 	})
+}
+
+// isCatalog reads the parts of an item only if its state x does not show that it is none.
+func (s *workSearch) isCatalog(ctx context.Context, it *workItem, x graph.Value) bool {
+	_, hasIndexes := x.Item("_catalog")
+	if !hasIndexes {
+		return false
+	}
+	c, err := s.readEdited(s.end.Walk(ctx), it)
+	return err == nil && c.IsCatalog()
 }
 
 // progressItems is how many items are visited between two reports of progress.

@@ -11,8 +11,8 @@ import (
 // a folder, portlets, and content rules, whose list Plone adds when it first reads it.
 var unedited = []string{"plone.folder.ordered.", "plone.portlets.", "plone.contentrules."}
 
-// ReadEditedAnnotations adds to the attributes of content that was read at the depth Direct the annotations that people
-// edit, such as tiles and the fields of add-ons. Each has the objects to which it refers as its parts.
+// ReadEditedAnnotations adds to the attributes of content that was read at the depth Direct the annotations that
+// people edit, such as tiles and the fields of add-ons. Each has the objects to which it refers as its parts.
 func (it *Item) ReadEditedAnnotations() {
 	if it.IsTool {
 		return

@@ -17,9 +17,9 @@ import (
 //	the objects to which it refers, and those to which they refer, such as the blob of a file
 //	the same for each of its annotations
 //
-// An item is never quiet if one of those cannot be read or may be another item's too, or if it may have unlisted items.
-// Catalogs and stored versions are most of a site, and only their first levels are read. An Activity takes 17 bytes for
-// each object.
+// An item is never quiet if one of those cannot be read or may be another item's too, or if it may have unlisted
+// items. Catalogs and stored versions are most of a site, and only their first levels are read. An Activity takes
+// 17 bytes for each object.
 type Activity struct {
 	view View
 	slots
