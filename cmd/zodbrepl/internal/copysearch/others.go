@@ -129,7 +129,7 @@ func (o *Others) Finish(ctx context.Context, err error) error {
 	}
 	if o.failure != nil { // the object may be in that chain, so its failure has the exit code
 		err = fault.New(o.failure, "%v", err).Keeping("%s", fault.Kept(err)).Remedy("%s", o.nextStep())
-	} else if o.steps != nil && !errors.Is(err, timeline.ErrNoObject) {
+	} else if o.steps != nil && !errors.Is(err, timeline.ErrNoObject) && !isMissing(err) { // those have their steps
 		err = fault.New(nil, "").Because(err).Remedy("%s", o.nextStep())
 	}
 	for _, note := range o.notes {
