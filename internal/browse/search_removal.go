@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse/graph"
@@ -51,23 +52,30 @@ func (s *search) removedByLast(ctx context.Context, f *timeline.File) (*graph.Fo
 	if err != nil {
 		return nil, err
 	}
-	if len(removed) != 1 {
-		return nil, notOneRemoval(t.TID, within.Path, removed)
+	if len(removed) == 0 {
+		return nil, noRemoval(t.TID, within.Path, before.UnlistedBelow(ctx, within.Location))
+	}
+	if len(removed) > 1 {
+		return nil, severalRemovals(t.TID, removed)
 	}
 	within.Location = removed[0]
 	return within, nil
 }
 
+// noRemoval returns the error about a transaction that has removed nothing, unless from the containers of some notes.
+func noRemoval(tid filestorage.TID, container string, unlisted []string) error {
+	doubt := ""
+	if unlisted != nil {
+		doubt = "; but " + strings.Join(unlisted, "; ")
+	}
+	return fault.New(nil, "the transaction %s removed no object from %s; moved objects do not count%s", tid, container,
+		doubt).Remedy("to export an object as it was before, give its path with --path, and --at before:%s", tid)
+}
+
 // listedRemovals is how many removed objects an error names.
 const listedRemovals = 20
 
-func notOneRemoval(tid filestorage.TID, container string, removed []graph.Location) error {
-	if len(removed) == 0 {
-		return fault.New(nil, "the transaction %s removed no object from %s; moved objects do not count", tid,
-			container).
-			Remedy("to export an object as it was before, give its path with --path, and --at before:%s", tid)
-	}
-
+func severalRemovals(tid filestorage.TID, removed []graph.Location) error {
 	next := fault.Text("export them one by one, each to a file of its own; add to the command:")
 	for _, r := range removed[:min(len(removed), listedRemovals)] {
 		output := SafeFileName(fmt.Sprintf("%.40s", path.Base(r.Path)), fmt.Sprintf("-%x.zexp", uint64(r.OID)))

@@ -205,6 +205,24 @@ func TestTheObjectThatATransactionRemovedIsFound(t *testing.T) {
 	require.ErrorIs(t, s.requireRefusal(removedIn(one+1, "")), fault.Gap)
 }
 
+func TestARemovalIsFoundInAHashedFolderAndDoubtedInAnUnknownOne(t *testing.T) {
+	s := newSite(t)
+	removedIn := func(tid filestorage.TID, within string) func(*Options) {
+		return func(o *Options) { o.RemovedIn, o.Path = tid, within }
+	}
+	s.commit("hash", item(news, "_htree", newsTree), smallTree(newsTree, "a", free), smallTree(free, "a-1", page),
+		item(page, "image", picture, "portal_type", "Order"))
+	want := s.zexp(page, picture)
+	hashed := s.commit("delete", smallTree(free))
+	s.commit("shelve", item(news, "_shelf", newsTree), smallTree(free, "a-1", page))
+	unknown := s.commit("delete", smallTree(free))
+
+	assert.Equal(t, "/Plone/news/a-1", s.requireExport(want, s.fromFile, removedIn(hashed, "")).Path)
+	assert.ErrorContains(t, s.requireRefusal(s.fromFile, removedIn(unknown, "")),
+		"but /Plone/news has an unknown layout")
+	s.requireExport(want, s.fromFile, removedIn(unknown, "/Plone/news/_shelf"))
+}
+
 func TestAnUndoneRemovalIsFollowed(t *testing.T) {
 	s := newSite(t)
 	want := s.newsExport()
