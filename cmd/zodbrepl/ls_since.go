@@ -62,8 +62,12 @@ func (o *objectOptions) refuseFuture(r browse.Request) error {
 }
 
 func printPeriod(w io.Writer, l *browse.Listing) {
-	begin := l.After + 1 // for a time, After is the last tid before it
-	plain.Fprintf(w, "changes from %s up to that state:\n", ui.LocalTIDTime(begin))
+	begin := ui.LocalTIDTime(l.After + 1) // for a time, After is the last tid before it
+	if l.LastTID <= l.After {
+		plain.Fprintf(w, "that state has no transaction after %s\n", begin)
+		return
+	}
+	plain.Fprintf(w, "changes from %s up to that state:\n", begin)
 }
 
 // addChangeCommands gives each row one command: it gets a deleted item back, or shows an item or its changes.

@@ -59,7 +59,8 @@ func TestAPeriodWithoutTransactionsHasAClearAnswer(t *testing.T) {
 
 	require.Contains(t, s.run(0, "ls --json --since "+last), `"changed_items": []`)
 	require.NotContains(t, s.run(0, "ls --json"), "changed_items")
-	require.Contains(t, s.run(0, "ls --since now"), "0 items changed")
+	require.Regexp(t, "has no transaction after .*\n0 items changed", s.run(0, "ls --since "+last))
+	require.Contains(t, s.run(0, "ls --since now"), " changed (not counting")
 	require.Contains(t, s.run(0, "ls --since yesterday"), "  created by ")
 	require.Contains(t, s.run(0, "ls --since before:"+last), "1 item changed")
 	require.Contains(t, s.run(2, "ls --since 2999-01-01"), "future")
