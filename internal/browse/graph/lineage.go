@@ -63,7 +63,7 @@ func (l *lineage) reaches(depth int) bool {
 // bytes of its budget.
 func (l *lineage) search(ctx context.Context, v View, budget int64) []ending {
 	s := &lineageSearch{lineage: l, ctx: ctx, budget: budget, ends: map[waypoint]int64{}}
-	_, top, err := l.path.begin(v.Walk(ctx))
+	top, err := v.Newest(ctx, &Path{origin: l.path.origin})
 	s.fails(err)
 	s.isZope = top != nil && top.IsZope
 
@@ -75,7 +75,7 @@ func (l *lineage) search(ctx context.Context, v View, budget int64) []ending {
 		s.resume(v, at)
 	}
 	if top != nil {
-		s.visit(v, waypoint{oid: top.OID})
+		s.visit(top.View, waypoint{oid: top.OID})
 	}
 
 	endings := slices.DeleteFunc(s.endings, func(e ending) bool {
