@@ -38,7 +38,7 @@ object, and says what it could not. -r or --at latest reads only the backups.
 PATH begins at the root's Application, or at the root if there is none. It
 leads through attributes, persistent mappings, BTrees and Plone's folders. If
 it is wrong, the error lists the nearest names. It may also be an address
-from the browser.
+from the browser, or a UID.
 
 If references lead from the object to one of its containers, the export would
 have the whole container. Then export shows the references, and writes

@@ -28,7 +28,7 @@ import (
 const lookText = `
 
 PATH begins above the site, as in /Plone/news. It may also be an address from
-the browser, the name of a blob's file, or an oid such as 0x2a.
+the browser, a UID, the name of a blob's file, or an oid such as 0x2a.
 
 With a configuration, the command reads the live Data.fs if that has the
 recovery point. Otherwise it recovers a chain without its blobs to a

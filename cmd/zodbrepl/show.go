@@ -22,7 +22,8 @@ func showCommand() *app.Command {
 		Name:  "show",
 		Usage: "show the attributes, history or referrers of an object",
 		Text: `Prints the attributes of an object. Long values are shortened; dump --field
-writes a whole text. For a page of Volto, it also prints the text.
+writes a whole text. For a page of Volto, it also prints the text. If a pack
+has removed the object, it searches the earlier chains of all copies.
 
 --history lists its revisions, the last first, with the user and the changed
 attributes. It reads the earlier chains of all copies for the time before

@@ -115,6 +115,9 @@ func (x *retrieval) tryLaterTransactions(ctx context.Context, backup *timeline.F
 		if err == nil {
 			x.isDataKnown, err = data.Continues(ctx, end.TID)
 		}
+		if err == nil && last.TID > end.TID { // a folder may have been renamed since the last backup
+			x.backups.name.Learn(ctx, data.View)
+		}
 		if err == nil && (!x.isDataKnown || last.TID <= end.TID) {
 			return errNothingLater
 		}

@@ -183,6 +183,9 @@ func (e *exporter) export(ctx context.Context) error {
 	for _, note := range e.match.Notes {
 		e.Tell("note: " + note)
 	}
+	if e.match.Name.IsLaterPath && e.match.IsZope {
+		e.Tell("note: the import form is at the present path of the folder, which may differ from the one below")
+	}
 
 	p, err := e.makePlan(ctx, e.match.Found)
 	if err != nil {

@@ -36,10 +36,11 @@ type Name struct {
 	blob       *blobFile
 	link       *link
 	lineage    *lineage // of the path as it was given; nil: the name is no path
+	fromOID    *lineage // of the path after its last oid; nil: it has none
 	endings    []ending // all objects of the reading in the file that has it; nil: they are not known
 	unread     error    // of the search for a UID
 	isURL      bool
-	isRelative bool // it has an oid among its names
+	isRelative bool // it is known to be a path with an oid, and no address
 	isSettled  bool // no other reading is tried
 }
 
@@ -54,6 +55,7 @@ func NewName(text string, oid *filestorage.OID) *Name {
 	}
 	n.Path = NewPath(n.text)
 	n.lineage = newLineage(n.Path)
+	n.fromOID = lineageFromOID(n.Path)
 	return n
 }
 

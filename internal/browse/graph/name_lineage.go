@@ -47,10 +47,16 @@ func (at Location) name() string {
 // IsOpen reports whether the name is a path that has not led to an object yet.
 func (n *Name) IsOpen() bool { return !n.isSettled && n.Path != nil }
 
-// Learn reads an open name in a view that is later than those of the search. Newest then finds the object also
+// Learn reads a name in a view that is later than those of the search, if it is open. Newest then finds the object also
 // where it had another path.
 func (n *Name) Learn(ctx context.Context, later View) {
+	if !n.IsOpen() {
+		return
+	}
 	n.lineage.search(ctx, later, unlimited)
+	if n.fromOID != nil && n.fromOID != n.lineage {
+		n.fromOID.search(ctx, later, unlimited)
+	}
 }
 
 // Unread returns an error that may have hidden the object from a search; nil: there was none.

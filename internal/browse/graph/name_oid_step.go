@@ -15,30 +15,34 @@ func parseOIDStep(name string) (_ filestorage.OID, ok bool) {
 	return ParseMarkedOID(name)
 }
 
+// lineageFromOID returns the lineage of the part of a path that begins at its last oid, nil if it has none.
+func lineageFromOID(p *Path) *lineage {
+	for i, name := range slices.Backward(p.names) {
+		if oid, ok := parseOIDStep(name); ok {
+			rest := NewPath(strings.Join(p.names[i+1:], "/"))
+			rest.origin = &oid
+			return newLineage(rest)
+		}
+	}
+	return nil
+}
+
 // readFromOID changes to the reading of a path that begins at its last oid, and reports whether it has. It does not if
 // the names before the oid lead to folders that have not had that object since a pack: ZODB may have used the oid
-// again, and an earlier chain has the object that is meant.
+// again, and an earlier chain has the object that is meant. The first file of a search decides.
 func (n *Name) readFromOID(v View) bool {
-	if n.isRelative {
+	if n.fromOID == nil || n.isRelative {
 		return false
 	}
-	names := n.lineage.path.names
-	for i, name := range slices.Backward(names) {
-		oid, ok := parseOIDStep(name)
-		if !ok {
-			continue
-		}
-		n.isRelative = true
-		if n.lineage.reaches(1) && !n.lineage.reaches(i+1) && v.isPacked() {
-			return false
-		}
+	n.isRelative = true
 
-		n.Path = NewPath(strings.Join(names[i+1:], "/"))
-		n.Path.origin = &oid
-		n.lineage = newLineage(n.Path)
-		return true
+	depth := len(n.lineage.path.names) - len(n.fromOID.path.names)
+	if n.lineage.reaches(1) && !n.lineage.reaches(depth) && v.isPacked() {
+		return false
 	}
-	return false
+	n.lineage = n.fromOID
+	n.Path = n.lineage.path
+	return true
 }
 
 // isPacked reports whether the file is known to begin with a packed transaction.
