@@ -44,6 +44,7 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	served["types/template.html"] = site.get("/Plone/types/template/document_src?raw=1")
 	served["types/method.html"] = regexp.MustCompile(`<p>.*</p>`).FindString(site.get("/Plone/types/method"))
 	uid, shown, listing := site.get(page+"/@@uuid"), site.get(page), site.get("/Plone/news/year-1")
+	fileUID := site.get("/Plone/news/year-3/n.bin/@@uuid")
 	then := "--at=" + ask[browse.Listing](t, "ls", config).LastTID.String()
 
 	site.post(page+"/@@edit", "form.widgets.IDublinCore.title=Overwritten&form.widgets.IRichTextBehavior.text=Bad&"+
@@ -109,4 +110,16 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	assert.Equal(t, contentCore.FindAllString(shown, -1), contentCore.FindAllString(site.get(page), -1))
 	status, _ := site.request(http.MethodGet, "/Plone/resolveuid/"+uid, nil)
 	assert.Equal(t, http.StatusMovedPermanently, status)
+
+	// The UID means the imported page now. The deleted file is found by its UID, and under the new name of its folder.
+	imported := ask[browse.Object](t, "show", "../resolveuid/"+uid, config)
+	assert.Equal(t, []any{page, (*browse.Change)(nil)}, []any{imported.Path, imported.Removal})
+	site.post("/Plone/news/manage_renameObject", "id=year-3&new_id=renamed")
+	for _, name := range []string{"/Plone/news/renamed/n.bin", "https://example.com/resolveuid/" + fileUID +
+		"/@@download/file"} {
+		testkit.RequireSame(t, []byte(served["news/year-3/n.bin"]), run(t, binary, "dump", name, "-o", "-", config))
+		assert.Equal(t, "/Plone/news/year-3/n.bin", ask[browse.Object](t, "show", name, config).Path)
+		assert.Contains(t, string(run(t, binary, "export", name, "-o", home+"/n.zexp", config)),
+			"exported /Plone/news/year-3/n.bin")
+	}
 }
