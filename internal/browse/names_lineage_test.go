@@ -60,7 +60,8 @@ func TestADeletedItemIsFoundUnderTheLaterNamesOfItsFolders(t *testing.T) {
 	s.commit("", smallTree(ploneTree))
 	require.Equal(t, removal, s.show("/Plone/cellar/2025/page").Removal.TID)
 	require.Equal(t, 1, s.chains)
-	require.ErrorContains(t, s.notShown("/Plone/cellar/2025/paeg"), `the nearest names in /Plone/cellar/2025 are "a.pdf"`)
+	err := s.notShown("/Plone/cellar/2025/paeg")
+	require.ErrorContains(t, err, `the nearest names in /Plone/cellar/2025 are "a.pdf"`)
 }
 
 func TestAFolderWithAReusedOIDDoesNotGetTheItemsOfTheEarlierOne(t *testing.T) {

@@ -47,8 +47,8 @@ func (at Location) name() string {
 // IsOpen reports whether the name is a path that has not led to an object yet.
 func (n *Name) IsOpen() bool { return !n.isSettled && n.Path != nil }
 
-// Learn reads a name in a view that is later than those of the search, if it is open. Newest then finds the object also
-// where it had another path.
+// Learn reads a name in a view that is later than those of the search, if it is open. Newest then finds the object
+// also where it had another path.
 func (n *Name) Learn(ctx context.Context, later View) {
 	if !n.IsOpen() {
 		return

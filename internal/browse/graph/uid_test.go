@@ -22,8 +22,8 @@ func TestAUIDIsReadFromEachFormThatPeopleHave(t *testing.T) {
 	got, _ := graph.ParseUID("resolveuid/Migrated%20-7/view")
 	require.Equal(t, "Migrated -7", got)
 
-	for _, text := range []string{"", uid[1:], uid + "0", "/Plone/" + uid, uid[:16], "resolveuid", "/Plone/resolveuid/",
-		"/Plone?came_from=resolveuid/" + uid, "https://resolveuid/news"} {
+	for _, text := range []string{"", uid[1:], uid + "0", "/Plone/" + uid, uid[:16], "resolveuid",
+		"/Plone/resolveuid/", "/Plone?came_from=resolveuid/" + uid, "https://resolveuid/news"} {
 		_, ok := graph.ParseUID(text)
 		require.False(t, ok, text)
 	}
