@@ -50,11 +50,10 @@ func readingEachChain[T any](ask func() T) T {
 // past is a database whose root has the items n10, n11 and so on, each with that number as its oid.
 type past struct {
 	*site
-	items    map[oid]bool
-	last     oid
-	states   []pastState // after each transaction of the present history
-	others   []backend.Source
-	hasSplit bool // two masters have written at the same time
+	items  map[oid]bool
+	last   oid
+	states []pastState // after each transaction of the present history
+	others []backend.Source
 }
 
 type pastState struct {
@@ -137,7 +136,6 @@ func (p *past) splitOff(transactions int) {
 	former.Backup(restoretest.AsFull)
 	require.NoError(p.T, former.G.Close())
 	p.others = append(p.others, former.Repo)
-	p.hasSplit = true
 }
 
 func (p *past) step(rng *rand.Rand) {
@@ -183,17 +181,18 @@ func (p *past) findings(change ...func(*Request)) (all []string, chains int) {
 		rows = append(rows, fmt.Sprint(r.Path, r.Title, r.LastTID, r.By, r.IsMoved))
 	}
 	slices.Sort(rows)
-	if !p.hasSplit { // the rows that only a former master's chain yields depend on the file that is read after it
-		note(l.Answer, err, append(rows, l.Since.String())...)
-	}
+	note(l.Answer, err, append(rows, l.Since.String())...)
 
 	changes := p.ask("", change...)
 	changes.Since = cmp.Or(changes.Since, p.states[0].tid)
-	l, err = Changes(p.T.Context(), changes, func(*Listing, []ChangedItem) error { return nil })
 	rows = nil
-	for _, c := range l.Changed {
-		rows = append(rows, fmt.Sprint(c.Path, c.Kind, c.Users, c.LastChange))
-	}
+	l, err = Changes(p.T.Context(), changes, func(_ *Listing, some []ChangedItem) error {
+		for _, c := range some {
+			rows = append(rows, fmt.Sprint(c.Path, c.Kind, c.Users, c.LastChange))
+		}
+		return nil
+	})
+	slices.Sort(rows)
 	note(l.Answer, err, append(rows, l.Since.String())...)
 
 	for id := oid(10); id <= p.last; id += 3 {
