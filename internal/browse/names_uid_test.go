@@ -74,6 +74,10 @@ func TestAUIDFindsTheLastStateOfADeletedItem(t *testing.T) {
 		o := s.show(pageUID)
 		require.Equal(t, []any{"/Plone/other/moved", removal}, []any{o.Path, o.Removal.TID})
 		require.Len(t, o.Warnings, 1)
+		require.Equal(t, "/Plone/other/moved", s.list(pageUID).Path)
+		u, err := Measure(t.Context(), s.ask(pageUID), ByPath, 10)
+		require.NoError(t, err)
+		require.Equal(t, "/Plone/other/moved", u.Path)
 		require.Equal(t, "/Plone/news/page", s.show(pageUID, at(first)).Path)
 		require.Equal(t, "give --at before:"+removal.String(), fault.Next(s.notShown(pageUID, at(removal))))
 	}

@@ -48,6 +48,7 @@ var skipsOverlaps = true
 func newSearch(r Request, a *Answer) *search {
 	s := &search{Request: r, answer: a, name: graph.NewName(r.Path, r.OID), maxExpanded: maxExpanded}
 	s.Needs = &chainqueue.Needs{SkipsOverlaps: skipsOverlaps}
+	_, s.goesOn = graph.ParseUID(r.Path) // unlike a path, a UID that a file does not have is rarely mistyped
 	told := 0
 	s.Tell = func(line string) { // after a typing error, each chain is read in vain
 		if !s.isFound && len(s.read) > told {

@@ -77,8 +77,6 @@ func (s *search) nameNotFound(e *fault.Error) error {
 		return e.Remedy("check the UID; the item may have been created later: omit --at")
 	case s.Repository == nil:
 		return e.Remedy("check the UID; if the item was removed before the last pack, read the backups with -r")
-	case !s.goesOn:
-		return e.Remedy("check the UID; if the item was removed before the last pack, show finds it in the backups")
 	}
 	return e.Remedy("check the UID; it may be from another database\nfind looks for an item by its id or title")
 }
