@@ -23,7 +23,9 @@ FOLDER, PAGE = "/Volto/section-0", "/Volto/section-0/article-3"
 WHOLE = (
     (["check-fs", "--objects"], 7, 20),
     (["du", "--by", "class"], 7, 40),
-    (["du"], 5, 40),
+    (["du"], 6, 40),
+    (["find", "article-39"], 7, 40),
+    (["find", "--class", "plone.app.discussion.comment"], 7, 40),
     (["show", "--referrers", PAGE], 6, 40),
     (["ls", "--deleted"], 6, 40),
 )
