@@ -21,8 +21,9 @@ transport early limit wait TestASteadyShipmentToABucket TestBlobsAreShipped Test
 incremental codecs concurrent verify verify_blobs TestABackupHasTheBlobs TestAMissingBlob TestAPackDuringABackupWith
 internal/health/audit parallel
 internal/repo/catalog listing
-internal/browse TestLongWalks
+internal/browse names_uid TestLongWalks
 internal/browse/graph map
+internal/browse/period TestOnlyTheItemsNear TestAChangeOfAnyPart
 internal/zodb/sweep sweep
 incremental/codec pieces TestGzipMembers TestGzipToAFullDisk TestZstdToAFullDisk TestAZstdReaderThatIsClosed
 incremental/repository named readers

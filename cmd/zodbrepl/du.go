@@ -14,6 +14,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/diskusage"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
@@ -48,7 +49,7 @@ const maxTop = 10_000
 
 func (o *duOptions) Flags() []cli.Flag {
 	return o.objectFlags(
-		app.ChoiceFlag(&o.by, "by", []string{browse.ByPath, browse.ByClass, browse.ByUser},
+		app.ChoiceFlag(&o.by, "by", []string{diskusage.ByPath, diskusage.ByClass, diskusage.ByUser},
 			"the `GROUP` of a row: path, class or user; by default path"),
 		o.sinceFlag("count only what was written"), app.IntFlag(&o.top, "top", 20, "list the `N` largest groups"))
 }
@@ -57,9 +58,9 @@ func runDu(ctx context.Context, o *duOptions, out *ui.Console) error {
 	if o.top < 1 || o.top > maxTop {
 		return fault.New(fault.Usage, "du: --top %d: give 1 to %d", o.top, maxTop)
 	}
-	var u browse.Usage
+	var u diskusage.Result
 	err := o.look(ctx, o.NewProgress(out), false, func(r browse.Request) (err error) {
-		u, err = browse.Measure(ctx, r, cmp.Or(o.by, browse.ByPath), o.top)
+		u, err = diskusage.Measure(ctx, r, cmp.Or(o.by, diskusage.ByPath), o.top)
 		return err
 	})
 	if err != nil {
@@ -68,14 +69,14 @@ func runDu(ctx context.Context, o *duOptions, out *ui.Console) error {
 	return render.ReportAnswer(out, u, &u.Answer, func(w io.Writer, t *ui.Table) { printUsage(w, t, u) })
 }
 
-func printUsage(w io.Writer, t *ui.Table, u browse.Usage) {
+func printUsage(w io.Writer, t *ui.Table, u diskusage.Result) {
 	if u.Since != 0 {
 		plain.Fprintf(w, "written since %s:\n", ui.LocalTime(u.Since.Time().Add(time.Microsecond)))
 	}
 	users := render.NewUsers(u.Logins, t.IsTerminal)
 	t.IsRight, t.KeepsLast = []int{0, 1, 2, 3}, true
 	t.Add("SIZE", "# CURRENT", "= OLD", ". GARBAGE", "", strings.ToUpper(u.By))
-	row := func(s browse.Space, name string) {
+	row := func(s diskusage.Space, name string) {
 		t.Add(units.Bytes(s.Size), units.Bytes(s.Current), units.Bytes(s.Old), units.Bytes(s.Garbage),
 			spaceBar(s, u.Total.Size), name)
 	}
@@ -97,18 +98,18 @@ func printUsage(w io.Writer, t *ui.Table, u browse.Usage) {
 	}
 }
 
-func leftoverText(l browse.Leftover) string {
+func leftoverText(l diskusage.Leftover) string {
 	switch l.Kind {
-	case browse.UnnamedBlobs:
+	case diskusage.UnnamedBlobs:
 		return fault.Count(l.Files, "file") + " that no record names"
-	case browse.OldBlobs:
+	case diskusage.OldBlobs:
 		return fault.Count(l.Files, "file") + " that the last pack has removed"
 	}
 	return "the database before the last pack"
 }
 
 // spaceBar draws a space as its share of a total.
-func spaceBar(s browse.Space, total int64) (bar string) {
+func spaceBar(s diskusage.Space, total int64) (bar string) {
 	const width = 12
 	for i, upTo := range []int64{s.Current, s.Current + s.Old, s.Size} {
 		bar += strings.Repeat("#=."[i:i+1], int((upTo*width+total/2)/max(total, 1))-len(bar))

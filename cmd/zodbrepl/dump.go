@@ -13,6 +13,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/dump"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
@@ -45,7 +46,7 @@ the targets for the last state of an item that was deleted.`,
 
 type dumpOptions struct {
 	objectOptions
-	browse.DumpOptions
+	dump.Options
 }
 
 func (o *dumpOptions) Flags() []cli.Flag {
@@ -75,10 +76,10 @@ func runDump(ctx context.Context, o *dumpOptions, out *ui.Console) (err error) {
 	default:
 		o.Output, o.Stdout = "", out.Stdout
 	}
-	var res browse.Dumped
+	var res dump.Result
 	o.HasOneAttempt = true // it could not take its output back
 	err = o.look(ctx, o.NewProgress(out), true, func(r browse.Request) (err error) {
-		res, err = browse.Dump(ctx, r, o.DumpOptions)
+		res, err = dump.Write(ctx, r, o.Options)
 		return err
 	})
 	if err != nil {
@@ -89,7 +90,7 @@ func runDump(ctx context.Context, o *dumpOptions, out *ui.Console) (err error) {
 	return render.ReportAnswer(out, res, &res.Answer, func(w io.Writer, _ *ui.Table) { printDump(w, res) })
 }
 
-func printDump(w io.Writer, r browse.Dumped) {
+func printDump(w io.Writer, r dump.Result) {
 	what := "a directory with " + fault.Count(r.Files, "file")
 	if r.Field != "" {
 		what = strings.TrimSuffix("the field "+r.Field+", "+r.MediaType, ", ")

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
@@ -61,12 +62,12 @@ func runFind(ctx context.Context, o *findOptions, out *ui.Console) error {
 }
 
 // takeQuery returns the first argument with its query, and leaves the path as the only argument.
-func takeQuery(o *objectOptions) (text string, q browse.Query, err error) {
+func takeQuery(o *objectOptions) (text string, q inventory.Query, err error) {
 	if len(o.Arguments) > 0 {
 		text = o.Arguments[0]
 		o.Arguments = o.Arguments[1:]
 	}
-	q, ok := browse.NewQuery(text)
+	q, ok := inventory.NewQuery(text)
 	if !ok {
 		return text, q, fault.New(fault.Usage, "find: TEXT is missing or empty").
 			Remedy("give a part of an id, a title or a file name: zodbrepl find contract\n" +
@@ -96,11 +97,11 @@ func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	}
 	mayLackQuotes := isBareWord(cmp.Or(o.Arguments...))
 
-	var m browse.Matches
+	var m inventory.Matches
 	p := newRowPrinter(out, o.NewProgress(out))
 	o.HasOneAttempt = true // it could not take its rows back
 	err = o.look(ctx, p.progress, true, func(r browse.Request) (err error) {
-		m, err = browse.Find(ctx, r, query, func(a *browse.Answer, some []browse.Match) error {
+		m, err = inventory.Find(ctx, r, query, func(a *browse.Answer, some []inventory.Match) error {
 			advisor := o.Advisor()
 			for i, item := range some {
 				some[i].Command = o.suggest(advisor, getting(item, o.at != ""), item.Origin)
@@ -139,7 +140,7 @@ func hintForText(text string) string {
 
 // getting returns the command that writes the wanted file of an item, exports the item, or shows a current tool.
 // hasMoment: the search was of the state at --at.
-func getting(m browse.Match, hasMoment bool) fault.Command {
+func getting(m inventory.Match, hasMoment bool) fault.Command {
 	which := []any{"--oid", fmt.Sprintf("%#x", uint64(m.OID))}
 	if m.HadPath {
 		which = []any{"--path", graph.Typable(m.Path)}
@@ -164,7 +165,7 @@ func getting(m browse.Match, hasMoment bool) fault.Command {
 	return fault.Run("export", which...).With("-o", output)
 }
 
-func printMatches(w io.Writer, all []browse.Match, users render.Users) {
+func printMatches(w io.Writer, all []inventory.Match, users render.Users) {
 	for _, m := range all {
 		name := cmp.Or(graph.Typable(m.Path), fmt.Sprintf("oid %#x", uint64(m.OID)))
 		plain.Fprintf(w, "%s (%s)\n", name, typeAndTitle(m.Item))
@@ -181,7 +182,7 @@ func printMatches(w io.Writer, all []browse.Match, users render.Users) {
 	}
 }
 
-func deletionText(m browse.Match, users render.Users) string {
+func deletionText(m inventory.Match, users render.Users) string {
 	text := "deleted"
 	if m.Folder != "" {
 		text += " with " + graph.Typable(m.Folder)
@@ -192,7 +193,7 @@ func deletionText(m browse.Match, users render.Users) string {
 	return text + " at " + users.Change(*m.Removal)
 }
 
-func matchSummary(all []browse.Match) string {
+func matchSummary(all []inventory.Match) string {
 	deleted := 0
 	for _, m := range all {
 		if m.IsDeleted {

@@ -38,9 +38,9 @@ func findClass(ctx context.Context, o *findOptions, out *ui.Console) error {
 			Remedy("a name with spaces needs quotes")
 	}
 
-	var uses browse.ClassUses
+	var uses classes.Uses
 	err = o.look(ctx, o.NewProgress(out), false, func(r browse.Request) (err error) {
-		uses, err = browse.FindClass(ctx, r, name)
+		uses, err = classes.Find(ctx, r, name)
 		return err
 	})
 	if err != nil {
@@ -49,7 +49,7 @@ func findClass(ctx context.Context, o *findOptions, out *ui.Console) error {
 	return render.ReportAnswer(out, uses, &uses.Answer, func(w io.Writer, t *ui.Table) { printClassUses(w, t, uses) })
 }
 
-func printClassUses(w io.Writer, t *ui.Table, uses browse.ClassUses) {
+func printClassUses(w io.Writer, t *ui.Table, uses classes.Uses) {
 	plain.Fprintf(w, "%s\n", classSummary(uses))
 	if uses.Outside > 0 {
 		plain.Fprintf(w, "outside %s: %s\n", uses.Answer.Name(), fault.Count(uses.Outside, "record"))
@@ -82,7 +82,7 @@ func printClassUses(w io.Writer, t *ui.Table, uses browse.ClassUses) {
 }
 
 // classSummary returns the total, and how the name was read.
-func classSummary(uses browse.ClassUses) string {
+func classSummary(uses classes.Uses) string {
 	which := "a class whose name begins with " + uses.Text
 	if uses.IsWhole {
 		which = "the class or module " + uses.Text

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -56,7 +56,7 @@ func TestTheCommandsThatFindPrintsGetTheirItems(t *testing.T) {
 
 	document := []byte(s.run(0, "find ete --json --since "+s.g.LastTID().String()))
 	require.NoError(t, checkJSON("find", document))
-	var m browse.Matches
+	var m inventory.Matches
 	require.NoError(t, json.Unmarshal(document, &m))
 	require.Len(t, m.Items, 1)
 	require.Equal(t, strings.TrimSpace(commands[0]), m.Items[0].Command)

@@ -15,7 +15,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 )
@@ -111,7 +110,7 @@ func TestAHugeFolderIsOneDocument(t *testing.T) {
 	}
 	for _, n := range []int{0, 5001} {
 		s.store(graphtest.SmallTree(docsOID, entries[:2*n]...))
-		var l browse.Listing
+		var l lsDocument
 		require.NoError(t, json.Unmarshal([]byte(s.run(0, "ls /docs --json")), &l))
 		require.Equal(t, []any{n, "/docs"}, []any{len(l.Items), l.Path})
 	}

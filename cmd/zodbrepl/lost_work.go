@@ -14,6 +14,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 )
@@ -27,7 +28,7 @@ const shownItems = 20
 // lostWork is the report of the items that only a former master has, or that a recovery undoes.
 // The zero value prints nothing.
 type lostWork struct {
-	*browse.Work
+	*period.Work
 	// source are the options with which a command reads the saved file; nil: it is not saved yet.
 	source   []any
 	isUndone bool
@@ -35,19 +36,19 @@ type lostWork struct {
 
 // findLostWork reads the work after a transaction in a Data.fs that is about to lose it. No content of the database
 // makes it fail.
-func findLostWork(ctx context.Context, p *ui.StepProgress, data string, since filestorage.TID) (work *browse.Work) {
+func findLostWork(ctx context.Context, p *ui.StepProgress, data string, since filestorage.TID) (work *period.Work) {
 	ctx, cancel := context.WithTimeoutCause(ctx, namingLimit, fmt.Errorf("the search was ended after %s", namingLimit))
 	defer cancel()
 	defer p.End()
 	defer func() {
 		if failure := recover(); failure != nil {
-			work = &browse.Work{IsPartial: true, Problems: []string{fmt.Sprint("internal error: ", failure)}}
+			work = &period.Work{IsPartial: true, Problems: []string{fmt.Sprint("internal error: ", failure)}}
 		}
 	}()
 
 	r := p.Request()
 	r.Data, r.Since = data, since
-	return new(browse.WorkSince(ctx, r))
+	return new(period.WorkSince(ctx, r))
 }
 
 // optionsForBackups returns the options with which a suggested command finds the backups: those of the configuration,
@@ -75,7 +76,7 @@ func (l lostWork) addCommands() {
 }
 
 // selecting returns the options that select the last state of an item.
-func selecting(it browse.ChangedItem) []any {
+func selecting(it period.ChangedItem) []any {
 	which := []any{"--oid", fmt.Sprintf("%#x", uint64(it.OID))}
 	if it.HadPath {
 		which = []any{"--path", graph.Typable(it.Path)}
@@ -91,12 +92,12 @@ func selecting(it browse.ChangedItem) []any {
 }
 
 // exportOf returns the command that exports the last state of an item.
-func exportOf(it browse.ChangedItem) fault.Command {
+func exportOf(it period.ChangedItem) fault.Command {
 	output := browse.SafeFileName(it.Name, fmt.Sprintf("-%x.zexp", uint64(it.OID)))
 	return fault.Run("export", selecting(it)...).With("--cut-parents", "-o", output)
 }
 
-func commandsFor(it browse.ChangedItem) (all []fault.Command) {
+func commandsFor(it period.ChangedItem) (all []fault.Command) {
 	which := selecting(it)
 	for _, f := range it.Files {
 		dump := fault.Run("dump", which...)
@@ -142,7 +143,7 @@ func (l lostWork) printItems(w io.Writer, limit int) {
 	}
 }
 
-func printChangedItems(w io.Writer, items []browse.ChangedItem, users render.Users) {
+func printChangedItems(w io.Writer, items []period.ChangedItem, users render.Users) {
 	for _, it := range items {
 		plain.Fprintf(w, "%s (%s)\n  %s\n", graph.Typable(it.Path), typeAndTitle(it.Item), itemChangeText(it, users))
 		for _, command := range it.Commands {
@@ -151,7 +152,7 @@ func printChangedItems(w io.Writer, items []browse.ChangedItem, users render.Use
 	}
 }
 
-func itemChangeText(it browse.ChangedItem, users render.Users) string {
+func itemChangeText(it period.ChangedItem, users render.Users) string {
 	if it.Kind == browse.Deleted && it.LastChange == nil {
 		return fmt.Sprintf("deleted after %s; it is not known when or by whom", ui.LocalTIDTime(it.LastTID))
 	}

@@ -13,8 +13,11 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/inventory"
+	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/fault"
 )
 
@@ -54,6 +57,16 @@ func (o *lsOptions) Flags() []cli.Flag {
 		o.sinceFlag("list what was changed, or with --deleted what was removed,"))
 }
 
+// lsDocument is the result of each form of ls in JSON.
+type lsDocument struct {
+	browse.Listing
+	Removed      []inventory.Removal `json:"removed_items,omitempty"`
+	*period.Span                     // only for --since without --deleted
+	// Since is the transaction before which removals or changes may be missing; 0: all that were asked for are known.
+	Since filestorage.TID `json:"known_since_tid,omitzero"`
+	Lost  *period.Work    `json:"lost_work,omitempty"`
+}
+
 func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	if o.deleted {
 		return listDeleted(ctx, &o.objectOptions, out)
@@ -62,11 +75,11 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 		return listChanges(ctx, &o.objectOptions, out)
 	}
 
-	var l browse.Listing
+	var l lsDocument
 	progress, items := o.NewProgress(out), &itemPrinter{out: out}
 	err := o.look(ctx, progress, false, func(r browse.Request) (err error) {
 		r.HasToolsLast = ui.IsTerminal(out.Stdout) && !out.JSON
-		l, err = browse.List(ctx, r, func(a *browse.Answer, some []browse.Item) error {
+		l.Listing, l.Lost, err = period.ListWithLost(ctx, r, func(a *browse.Answer, some []browse.Item) error {
 			progress.End()
 			return items.print(a, some)
 		})
@@ -88,7 +101,7 @@ type itemPrinter struct {
 	count int
 }
 
-// itemsBegin is the beginning of a browse.Listing in JSON.
+// itemsBegin is the beginning of an lsDocument in JSON.
 const itemsBegin = "{\n  \"items\": ["
 
 func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
@@ -124,7 +137,7 @@ func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
 	return t.Flush()
 }
 
-func (p *itemPrinter) end(l browse.Listing) error {
+func (p *itemPrinter) end(l lsDocument) error {
 	if !p.out.JSON || p.count == 0 {
 		return p.out.Report(l, func(w io.Writer) {
 			fmt.Fprintln(w, fault.Count(p.count, "item"))

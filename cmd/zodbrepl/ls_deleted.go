@@ -10,25 +10,26 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 )
 
 // listDeleted is ls --deleted.
 func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
-	addCommands := func(all []browse.Removal) {
+	addCommands := func(all []inventory.Removal) {
 		advisor := o.Advisor()
 		for i, r := range all {
 			all[i].Command = o.suggest(advisor, restoring(r), r.Origin)
 		}
 	}
 
-	var l browse.Listing
+	var l inventory.Removals
 	printed := 0
 	p := newRowPrinter(out, o.NewProgress(out))
 	o.HasOneAttempt = true // it would go on past a damaged file
 	err := o.look(ctx, p.progress, true, func(r browse.Request) (err error) {
-		l, err = browse.Removed(ctx, r, func(a *browse.Answer, some []browse.Removal) error {
+		l, err = inventory.Removed(ctx, r, func(a *browse.Answer, some []inventory.Removal) error {
 			return p.print(a, func(w io.Writer, users render.Users) {
 				addCommands(some)
 				printRemovals(w, some, users)
@@ -44,11 +45,12 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	if out.JSON {
 		addCommands(l.Removed)
 	}
-	return p.end(l, &l.Answer, fault.Count(printed, "removal")+" found")
+	document := lsDocument{Listing: browse.Listing{Answer: l.Answer}, Removed: l.Removed, Since: l.Since}
+	return p.end(document, &l.Answer, fault.Count(printed, "removal")+" found")
 }
 
 // restoring returns the command that exports a removed item, or finds one that has moved.
-func restoring(r browse.Removal) fault.Command {
+func restoring(r inventory.Removal) fault.Command {
 	oid := fmt.Sprintf("%#x", uint64(r.OID))
 	if r.IsMoved {
 		return fault.Run("show", "--oid", oid, "--referrers")
@@ -66,7 +68,7 @@ func restoring(r browse.Removal) fault.Command {
 	return c.With("--at", at, "-o", browse.SafeFileName(r.Name, "-"+oid[2:]+".zexp"))
 }
 
-func printRemovals(w io.Writer, all []browse.Removal, users render.Users) {
+func printRemovals(w io.Writer, all []inventory.Removal, users render.Users) {
 	for _, r := range all {
 		plain.Fprintf(w, "%s (%s)\n", graph.Typable(cmp.Or(r.Path, r.Name)), typeAndTitle(r.Item))
 		switch {

@@ -8,6 +8,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
@@ -16,7 +17,7 @@ import (
 // listChanges is ls --since without --deleted.
 func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	p := newRowPrinter(out, o.NewProgress(out))
-	printRows := func(l *browse.Listing, rows []browse.ChangedItem) error {
+	printRows := func(l *period.Listing, rows []period.ChangedItem) error {
 		isFirst := !p.hasBegun
 		return p.print(&l.Answer, func(w io.Writer, users render.Users) {
 			if isFirst {
@@ -27,12 +28,12 @@ func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
 		})
 	}
 
-	var l browse.Listing
+	var l period.Listing
 	o.HasOneAttempt = true // rows may have been printed
 	err := o.look(ctx, p.progress, true, func(r browse.Request) error {
 		err := o.refuseFuture(r)
 		if err == nil {
-			l, err = browse.Changes(ctx, r, printRows)
+			l, err = period.List(ctx, r, printRows)
 		}
 		return err
 	})
@@ -44,7 +45,8 @@ func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
 		o.addChangeCommands(&l, l.Changed)
 	}
 	count := fault.Count(len(l.Changed), "item")
-	return p.end(l, &l.Answer, count+" changed (not counting comments, portlets, catalogs and most settings)")
+	document := lsDocument{Listing: browse.Listing{Answer: l.Answer}, Span: l.Span, Since: l.Since}
+	return p.end(document, &l.Answer, count+" changed (not counting comments, portlets, catalogs and most settings)")
 }
 
 // refuseFuture returns an error if --since is a time that has not come yet. A tid may be from a clock that is ahead.
@@ -61,7 +63,7 @@ func (o *objectOptions) refuseFuture(r browse.Request) error {
 		ui.LocalTime(now)).Remedy("give an earlier time; check its date and its time zone")
 }
 
-func printPeriod(w io.Writer, l *browse.Listing) {
+func printPeriod(w io.Writer, l *period.Listing) {
 	begin := ui.LocalTIDTime(l.After + 1) // for a time, After is the last tid before it
 	if l.LastTID <= l.After {
 		plain.Fprintf(w, "that state has no transaction after %s\n", begin)
@@ -71,7 +73,7 @@ func printPeriod(w io.Writer, l *browse.Listing) {
 }
 
 // addChangeCommands gives each row one command: it gets a deleted item back, or shows an item or its changes.
-func (o *objectOptions) addChangeCommands(l *browse.Listing, rows []browse.ChangedItem) {
+func (o *objectOptions) addChangeCommands(l *period.Listing, rows []period.ChangedItem) {
 	advisor := o.Advisor()
 	for i, it := range rows {
 		if it.Kind == browse.Deleted {

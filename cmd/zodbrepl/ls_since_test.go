@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 )
@@ -44,7 +43,7 @@ func TestTheChangesOfAPeriodHaveCommandsThatWork(t *testing.T) {
 		document := []byte(s.run(0, "ls --json --since "+first+" "+line))
 		document = document[bytes.IndexByte(document, '{'):]
 		require.NoError(t, checkJSON("ls", document), line)
-		var l browse.Listing
+		var l lsDocument
 		require.NoError(t, json.Unmarshal(document, &l))
 		require.Len(t, l.Changed, want, line)
 		require.Len(t, l.Changed[0].Commands, 1, line)

@@ -19,7 +19,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/diskusage"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/internal/testing/testkit"
 )
 
@@ -174,7 +176,7 @@ func (p *printedPaths) checkNamesake(row printedRow, got *randomItem, shown brow
 
 // checkDeleted checks ls --deleted, and the UIDs of its items.
 func (p *printedPaths) checkDeleted(at []string) {
-	var l browse.Listing
+	var l lsDocument
 	p.ask(&l, at, "ls", "/Plone", "--deleted")
 	for _, r := range l.Removed {
 		row := printedRow{p.itemIn(r.Title), r.Path, r.LastTID}
@@ -193,7 +195,7 @@ func (p *printedPaths) checkDeleted(at []string) {
 
 // checkFound checks find.
 func (p *printedPaths) checkFound(at []string) {
-	var found browse.Matches
+	var found inventory.Matches
 	p.ask(&found, at, "find", "item#", cmp.Or(p.site.uid, "/Plone"))
 	require.NotEmpty(p.t, found.Items)
 	for _, m := range sample(p.randomContent, found.Items) {
@@ -213,7 +215,7 @@ func (p *printedPaths) checkChanged(at []string) {
 	if at != nil && since.String() > at[1] {
 		since = p.moments[0]
 	}
-	var l browse.Listing
+	var l lsDocument
 	p.ask(&l, at, "ls", "/Plone", "--since", since.String())
 	for _, it := range sample(p.randomContent, l.Changed) {
 		row := printedRow{p.itemIn(it.Title), it.Path, 0}
@@ -247,7 +249,7 @@ func (p *printedPaths) hasOwnName(row printedRow) bool {
 func (p *printedPaths) checkCurrent(at []string) {
 	listed := map[string]*randomItem{"/Plone": p.site}
 	for todo := []string{"/Plone"}; len(todo) > 0; todo = todo[1:] {
-		var l browse.Listing
+		var l lsDocument
 		p.ask(&l, at, "ls", graph.Typable(todo[0]))
 		for _, item := range l.Items {
 			if item.Path == "" {
@@ -260,7 +262,7 @@ func (p *printedPaths) checkCurrent(at []string) {
 		}
 	}
 
-	var usage browse.Usage
+	var usage diskusage.Result
 	p.ask(&usage, at, "du", "/Plone")
 	for _, g := range usage.Groups {
 		require.Contains(p.t, listed, g.Name)

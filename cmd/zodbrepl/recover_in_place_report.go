@@ -8,7 +8,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
@@ -27,7 +27,7 @@ type inPlaceDocument struct {
 type undoneWork struct {
 	Transactions int64           `json:"transaction_count"`
 	LastTID      filestorage.TID `json:"last_tid,omitzero"`
-	Work         *browse.Work    `json:"lost_work,omitempty"`
+	Work         *period.Work    `json:"lost_work,omitempty"`
 }
 
 // LegacyName implements the interface of ui.DocumentOf.

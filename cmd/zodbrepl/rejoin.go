@@ -20,7 +20,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/health/audit"
 	"zodbrepl/internal/sys/timeout"
@@ -105,7 +105,7 @@ func (o *rejoinOptions) Flags() []cli.Flag {
 // rejoinDocument is the result in JSON.
 type rejoinDocument struct {
 	rejoin.Result
-	Lost *browse.Work `json:"lost_work,omitempty"`
+	Lost *period.Work `json:"lost_work,omitempty"`
 }
 
 // LegacyName implements the interface of ui.DocumentOf.

@@ -22,7 +22,11 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/classes"
+	"zodbrepl/internal/browse/diskusage"
+	"zodbrepl/internal/browse/dump"
+	"zodbrepl/internal/browse/inventory"
+	"zodbrepl/internal/browse/itemhistory"
 	"zodbrepl/internal/health/retire"
 	"zodbrepl/restore/export"
 	"zodbrepl/restore/handover"
@@ -51,10 +55,10 @@ var documents = map[string][]any{
 	"config":   {configDocument{}},
 	"diff":     {transactionLine{}, objectLine{}, summaryLine{}},
 	"drill":    {repository.Drill{}},
-	"du":       {browse.Usage{}},
-	"dump":     {browse.Dumped{}},
+	"du":       {diskusage.Result{}},
+	"dump":     {dump.Result{}},
 	"export":   {export.Result{}},
-	"find":     {browse.Matches{}, browse.ClassUses{}},
+	"find":     {inventory.Matches{}, classes.Uses{}},
 	"handover": {handover.Result{}},
 	"healthz":  {monitor.Report{}},
 	"index":    {filestorage.FileReport{}},
@@ -63,7 +67,7 @@ var documents = map[string][]any{
 	"keygen":   {keygenDocument{}},
 	"list":     {repository.Listing{}},
 	"log":      {logDocument{}},
-	"ls":       {browse.Listing{}},
+	"ls":       {lsDocument{}},
 	"notify":   {notification{}},
 	"promote":  {standby.PromoteResult{}},
 	"prune":    {pruneDocument{}},
@@ -71,7 +75,7 @@ var documents = map[string][]any{
 	"rejoin":   {rejoinDocument{}},
 	"repair":   {repairDocument{}},
 	"retire":   {retire.Result{}},
-	"show":     {browse.Object{}},
+	"show":     {itemhistory.Result{}},
 	"role":     {monitor.RoleReport{}},
 	"serve":    {monitor.Sites{}},
 	"ship":     {[]transport.TargetResult{}},
@@ -126,6 +130,9 @@ func (r *reflection) value(t reflect.Type) object {
 var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
 	"main.repairDocument", "repair.Result", "main.rejoinDocument", "rejoin.Result",
 	"main.pruneDocument", "incremental.PruneResult", "main.inPlaceDocument", "restore.RecoverResult",
+	"main.lsDocument", "look.Listing", "itemhistory.Result", "look.Object", "diskusage.Result", "look.Usage",
+	"dump.Result", "look.Dumped", "classes.Uses", "look.ClassUses", "statediff.", "changes.",
+	"period.", "look.", "inventory.", "look.", "itemhistory.", "look.", "diskusage.", "look.",
 	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
 	"verify.", "incremental.",
 	"browse.", "look.", "patchstate.", "patching.", "setup.Result", "initDocument", "setup.", "",

@@ -80,11 +80,12 @@ func runShow(ctx context.Context, o *showOptions, out *ui.Console) error {
 	if err != nil {
 		return err
 	}
-	return reportObject(out, res, details)
+	return reportObject(out, res, res, details)
 }
 
-func reportObject(out *ui.Console, o browse.Object, details func(*ui.Table, browse.Object)) error {
-	return render.ReportAnswer(out, o, &o.Answer, func(w io.Writer, t *ui.Table) {
+// reportObject prints an object and its details, or in JSON the document.
+func reportObject(out *ui.Console, document any, o browse.Object, details func(*ui.Table, browse.Object)) error {
+	return render.ReportAnswer(out, document, &o.Answer, func(w io.Writer, t *ui.Table) {
 		if o.Item.LastChange != nil {
 			printItem(w, o.Item)
 			printLastChange(w, o.Item, render.NewUsers(o.Logins, t.IsTerminal))

@@ -14,7 +14,8 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/changes"
+	"zodbrepl/internal/browse/itemhistory"
+	"zodbrepl/internal/browse/statediff"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 )
@@ -24,15 +25,15 @@ import (
 func showHistory(ctx context.Context, o *showOptions, out *ui.Console) error {
 	p := &historyPrinter{options: o, out: out, progress: o.NewProgress(out), advisor: o.Advisor(),
 		table: out.NewTable()}
-	options := browse.HistoryOptions{WithDiff: o.diff}
+	options := itemhistory.Options{WithDiff: o.diff}
 	if o.diff || ui.IsTerminal(out.Stdout) && !out.JSON {
 		options.Each = p.print
 	}
 
-	var res browse.Object
+	var res itemhistory.Result
 	o.HasOneAttempt = true // it would go on past a damaged file
 	err := o.look(ctx, p.progress, true, func(r browse.Request) (err error) {
-		res, err = browse.StreamHistory(ctx, r, options)
+		res, err = itemhistory.Read(ctx, r, options)
 		return err
 	})
 	if err != nil {
@@ -40,9 +41,9 @@ func showHistory(ctx context.Context, o *showOptions, out *ui.Console) error {
 	}
 
 	if options.Each == nil {
-		return reportObject(out, res, func(t *ui.Table, o browse.Object) {
+		return reportObject(out, res, res.Object, func(t *ui.Table, o browse.Object) {
 			addRevisionTitles(t)
-			addRevisions(t, o.Revisions, render.NewUsers(o.Logins, t.IsTerminal))
+			addRevisions(t, res.Revisions, render.NewUsers(o.Logins, t.IsTerminal))
 		})
 	}
 	return cmp.Or(p.end(res), res.Err())
@@ -50,7 +51,7 @@ func showHistory(ctx context.Context, o *showOptions, out *ui.Console) error {
 
 func addRevisionTitles(t *ui.Table) { t.Add("TIME", "TRANSACTION", "BY", "CHANGED") }
 
-func addRevisions(t *ui.Table, revisions []browse.Revision, users render.Users) {
+func addRevisions(t *ui.Table, revisions []itemhistory.Revision, users render.Users) {
 	for _, r := range revisions {
 		changed := cmp.Or(strings.Join(r.Changed, ", "), "(nothing)")
 		if r.Kind != browse.Changed {
@@ -77,7 +78,7 @@ type historyPrinter struct {
 	count                  int // of the printed revisions
 }
 
-func (p *historyPrinter) print(o *browse.Object, revisions []browse.Revision) error {
+func (p *historyPrinter) print(o *itemhistory.Result, revisions []itemhistory.Revision) error {
 	if ui.IsTerminal(p.out.Stdout) {
 		p.progress.End()
 	}
@@ -106,7 +107,7 @@ func (p *historyPrinter) print(o *browse.Object, revisions []browse.Revision) er
 }
 
 // printHead leaves the last change to end if an earlier chain may correct it.
-func (p *historyPrinter) printHead(w io.Writer, o *browse.Object, users render.Users) {
+func (p *historyPrinter) printHead(w io.Writer, o *itemhistory.Result, users render.Users) {
 	p.hasHead = true
 	render.PrintMoment(w, &o.Answer, users)
 	if o.Item.LastChange == nil {
@@ -124,7 +125,7 @@ func (p *historyPrinter) printHead(w io.Writer, o *browse.Object, users render.U
 // revisionsBegin is the beginning of a history with --diff in JSON. The revisions come first, as they are found.
 const revisionsBegin = "{\n  \"revisions\": ["
 
-func (p *historyPrinter) printJSON(revisions []browse.Revision) error {
+func (p *historyPrinter) printJSON(revisions []itemhistory.Revision) error {
 	var text bytes.Buffer
 	for i, r := range revisions {
 		var one bytes.Buffer
@@ -145,7 +146,7 @@ func (p *historyPrinter) printJSON(revisions []browse.Revision) error {
 }
 
 // end prints what follows the revisions.
-func (p *historyPrinter) end(o browse.Object) error {
+func (p *historyPrinter) end(o itemhistory.Result) error {
 	if !p.out.JSON || p.count == 0 {
 		return p.out.Report(o, func(w io.Writer) {
 			users := render.NewUsers(o.Logins, ui.IsTerminal(p.out.Stdout))
@@ -169,13 +170,13 @@ func (p *historyPrinter) end(o browse.Object) error {
 }
 
 // addCommands gives the differences that are not shown in full the commands that write both versions. d may be nil.
-func (p *historyPrinter) addCommands(oid filestorage.OID, d *browse.Diff) {
+func (p *historyPrinter) addCommands(oid filestorage.OID, d *itemhistory.Diff) {
 	if d == nil {
 		return
 	}
 	for i := range d.Differences {
 		difference := &d.Differences[i]
-		add := func(f changes.Field, v browse.Version) {
+		add := func(f statediff.Field, v itemhistory.Version) {
 			if f.Name != "" && plain.Line(f.Name) == f.Name { // else nobody could paste it
 				command := p.options.suggest(p.advisor, dumping(oid, f, v), v.Origin)
 				difference.Commands = append(difference.Commands, command)
@@ -187,7 +188,7 @@ func (p *historyPrinter) addCommands(oid filestorage.OID, d *browse.Diff) {
 }
 
 // dumping returns the command that writes one version of a field. The item may have had another path then.
-func dumping(oid filestorage.OID, f changes.Field, v browse.Version) fault.Command {
+func dumping(oid filestorage.OID, f statediff.Field, v itemhistory.Version) fault.Command {
 	safe := func(r rune) rune {
 		if r < 0x80 && (unicode.IsLetter(r) || unicode.IsDigit(r) || r == '.') {
 			return r

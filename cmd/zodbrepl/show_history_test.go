@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/internal/browse/itemhistory"
 	"zodbrepl/internal/text/worddiff"
 )
 
@@ -36,7 +36,7 @@ func TestChangedWordsAreMarkedAndUsersTextStaysText(t *testing.T) {
 		text = s.run(0, "show /docs/page --diff --json"+options)
 		require.NoError(t, checkJSON("show", []byte(text)))
 	}
-	var o browse.Object
+	var o itemhistory.Result
 	require.NoError(t, json.Unmarshal([]byte(text), &o))
 	require.Len(t, o.Revisions, 3)
 	require.Contains(t, o.Revisions[0].Diff.Differences[1].Segments,

@@ -16,8 +16,11 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// maxExpanded is the size to which a compressed record may expand, in bytes. It is a variable for tests.
-var maxExpanded int64 = 1 << 30
+// MaxExpanded is the size to which a compressed record may expand, in bytes.
+const MaxExpanded = 1 << 30
+
+// maxExpanded is a variable for tests.
+var maxExpanded int64 = MaxExpanded
 
 // Request names an object and its moment. Without IsExact, that is the newest one that has the object.
 type Request struct {
@@ -68,11 +71,11 @@ type Change struct {
 	Description string          `json:"description,omitempty"`
 }
 
-// listed is how many problems an answer lists.
-const listed = 100
+// MaxListed is how many entries an answer has in a list of problems, warnings or names.
+const MaxListed = 100
 
-// problem notes that something is left out. err may be nil.
-func (a *Answer) problem(where string, err error) {
+// AddProblem notes that something is left out. err may be nil.
+func (a *Answer) AddProblem(where string, err error) {
 	if err == nil {
 		return
 	}
@@ -83,7 +86,7 @@ func (a *Answer) problem(where string, err error) {
 	if a.IsPartial = true; a.worst == nil || errors.Is(err, fault.Corrupt) && !errors.Is(a.worst, fault.Corrupt) {
 		a.worst = err
 	}
-	if len(a.Problems) < listed && !slices.Contains(a.Problems, err.Error()) {
+	if len(a.Problems) < MaxListed && !slices.Contains(a.Problems, err.Error()) {
 		a.Problems = append(a.Problems, err.Error())
 	}
 }
@@ -92,7 +95,7 @@ func (a *Answer) problem(where string, err error) {
 func (a *Answer) interrupt(reached filestorage.TID) {
 	text := "the search was interrupted, so the result is incomplete"
 	if reached != 0 {
-		text = "the search was interrupted, so the result is incomplete up to " + tidText(reached)
+		text = "the search was interrupted, so the result is incomplete up to " + TIDText(reached)
 	}
 
 	a.IsPartial = true
@@ -101,11 +104,15 @@ func (a *Answer) interrupt(reached filestorage.TID) {
 	a.Problems = append(a.Problems, text)
 }
 
-func (a *Answer) warn(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); len(a.Warnings) < listed && !slices.Contains(a.Warnings, text) {
+// Warn adds a note that does not make the answer partial.
+func (a *Answer) Warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); len(a.Warnings) < MaxListed && !slices.Contains(a.Warnings, text) {
 		a.Warnings = append(a.Warnings, text)
 	}
 }
+
+// Worst returns the first problem that is damage, or else the first problem. It returns nil if there is none.
+func (a *Answer) Worst() error { return a.worst }
 
 // Err returns nil for a whole answer. It matches context.Canceled if the search was interrupted. Otherwise it is of
 // kind Corrupt if any problem is.
@@ -122,20 +129,23 @@ func (a *Answer) Err() error {
 // Name returns the path, or else the oid.
 func (a *Answer) Name() string { return cmp.Or(a.Path, fmt.Sprintf("oid %#x", uint64(a.OID))) }
 
-// maxMeta bounds the user and the description of a Change, in characters.
-const maxMeta = 300
+// MaxMeta bounds the user and the description of a Change, in characters.
+const MaxMeta = 300
 
-func metaText(b []byte) string {
-	return fmt.Sprintf("%.*s", maxMeta, strings.TrimSpace(graph.Text(string(b))))
+// MetaText returns the user or the description of a transaction as a Change has it.
+func MetaText(b []byte) string {
+	return fmt.Sprintf("%.*s", MaxMeta, strings.TrimSpace(graph.Text(string(b))))
 }
 
-func (a *Answer) change(t filestorage.Transaction) Change {
+// ChangeOf describes a transaction, and looks up the login of its user.
+func (a *Answer) ChangeOf(t filestorage.Transaction) Change {
 	user, description, _, err := t.Meta()
-	a.problem("", err)
-	a.addLogin(metaText(user), &t)
-	return Change{t.TID, t.TID.Time(), metaText(user), metaText(description)}
+	a.AddProblem("", err)
+	a.AddLogin(MetaText(user), &t)
+	return Change{t.TID, t.TID.Time(), MetaText(user), MetaText(description)}
 }
 
-func tidText(tid filestorage.TID) string {
+// TIDText names a transaction and its local time in a message.
+func TIDText(tid filestorage.TID) string {
 	return fmt.Sprintf("transaction %s (%s)", tid, tid.Time().Local().Format(time.DateTime+" MST"))
 }

@@ -24,11 +24,11 @@ func (a *Answer) lastEdit(ctx context.Context, v graph.View, name string, c *con
 		edited, shared := c.LastRecords()
 		newest := slices.MaxFunc(append(shared, edited), byPosition)
 		t, err := v.File().TransactionAt(int64(newest.TxnPos))
-		if a.problem("", err); err != nil {
+		if a.AddProblem("", err); err != nil {
 			return Change{}
 		}
 		if newest.TxnPos == edited.TxnPos || visits == maxVisits || ctx.Err() != nil {
-			return a.change(t)
+			return a.ChangeOf(t)
 		}
 
 		before, isKept := v.Before(t)
@@ -36,8 +36,8 @@ func (a *Answer) lastEdit(ctx context.Context, v graph.View, name string, c *con
 			return a.lastPackedEdit(v, name, c, t)
 		}
 		earlier, err := read(before)
-		if err != nil || differences(earlier.DigestsWithoutVisits(), c.DigestsWithoutVisits()) != nil {
-			return a.change(t)
+		if err != nil || DifferentAttributes(earlier.DigestsWithoutVisits(), c.DigestsWithoutVisits()) != nil {
+			return a.ChangeOf(t)
 		}
 		c = earlier
 	}
@@ -50,7 +50,7 @@ func byPosition(a, b filestorage.Record) int { return cmp.Compare(a.Pos, b.Pos) 
 func (a *Answer) lastPackedEdit(v graph.View, name string, c *content.Item, last filestorage.Transaction) Change {
 	modified, ok := c.Modified()
 	if !ok {
-		return a.change(last)
+		return a.ChangeOf(last)
 	}
 
 	edited, shared := c.LastRecords()
@@ -58,18 +58,42 @@ func (a *Answer) lastPackedEdit(v graph.View, name string, c *content.Item, last
 		edited = c.Record()
 		isOfFirstVisit := edited.TxnPos == shared[len(shared)-1].TxnPos // that adds an annotation
 		if isOfFirstVisit || edited.TID.Time().Sub(modified) > commitDelay {
-			a.warn("%s", packedEditNote(name))
+			a.Warn("%s", packedEditNote(name))
 			return Change{TID: last.TID, Time: modified.UTC()}
 		}
 	}
 
 	t, err := v.File().TransactionAt(int64(edited.TxnPos))
-	if a.problem("", err); err != nil {
+	if a.AddProblem("", err); err != nil {
 		return Change{}
 	}
-	return a.change(t)
+	return a.ChangeOf(t)
 }
 
 func packedEditNote(name string) string {
 	return graph.Typable(name) + ": a pack has removed its last edit, so the user is not known"
+}
+
+// CorrectLastEdit replaces the last change of the item with an edit that an earlier chain has, and a pack has removed.
+func (o *Object) CorrectLastEdit(edit *Change) {
+	o.Item.LastChange = edit
+	o.Warnings = slices.DeleteFunc(o.Warnings, func(w string) bool { return w == packedEditNote(o.Name()) })
+}
+
+// DifferentAttributes returns the first attributes whose digests differ, sorted.
+func DifferentAttributes(a, b map[string]uint64) (names []string) {
+	for name, digest := range a {
+		if other, ok := b[name]; !ok || other != digest {
+			names = append(names, name)
+		}
+	}
+	for name := range b {
+		if _, ok := a[name]; !ok {
+			names = append(names, name)
+		}
+	}
+	if slices.Sort(names); len(names) > MaxListed {
+		return append(slices.Clone(names[:MaxListed]), "...")
+	}
+	return names
 }

@@ -38,8 +38,8 @@ type loginSearch struct {
 	tried map[string]bool
 }
 
-// useLoginsOf makes the answer look up logins in a view, which must stay valid while changes are added.
-func (a *Answer) useLoginsOf(ctx context.Context, v graph.View) {
+// UseLoginsOf makes the answer look up logins in a view, which must stay valid while changes are added.
+func (a *Answer) UseLoginsOf(ctx context.Context, v graph.View) {
 	a.logins.tried = map[string]bool{}
 	a.logins.find = func(user string, t *filestorage.Transaction) string {
 		login := findLogin(ctx, v, user)
@@ -51,8 +51,11 @@ func (a *Answer) useLoginsOf(ctx context.Context, v graph.View) {
 	}
 }
 
-// addLogin looks up the login of a user who has committed a transaction, which may be nil.
-func (a *Answer) addLogin(user string, t *filestorage.Transaction) {
+// SkipLogins makes the answer look up no logins until the search enters another file.
+func (a *Answer) SkipLogins() { a.logins = loginSearch{} }
+
+// AddLogin looks up the login of a user who has committed a transaction, which may be nil.
+func (a *Answer) AddLogin(user string, t *filestorage.Transaction) {
 	s := &a.logins
 	if s.find == nil || s.tried[user] || len(s.tried) == maxLogins || a.Logins.Replace(user) != user {
 		return
@@ -82,7 +85,7 @@ func findLogin(ctx context.Context, v graph.View, user string) (login string) {
 	}
 	_ = w.Entries(x, id, func(key any, value graph.Value) bool {
 		if text, ok := value.V.(string); ok && key == id {
-			login = metaText([]byte(text))
+			login = MetaText([]byte(text))
 		}
 		return login == ""
 	})

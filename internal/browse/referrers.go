@@ -52,15 +52,15 @@ const maxReferrers = 1000
 
 // Referrers returns the objects that refer to one, and the way to it from the root. It reads every current record.
 func Referrers(ctx context.Context, r Request) (o Object, err error) {
-	s := newSearch(r, &o.Answer)
+	s := NewSearch(r, &o.Answer)
 	s.acceptsDamage = true
-	err = s.once(ctx, func(f *timeline.File, found *graph.Found) error {
+	err = s.Once(ctx, func(f *timeline.File, found *graph.Found) error {
 		record, err := found.View.Load(found.OID)
 		isMissing := err == nil && !record.Exists
 		if isMissing { // the Map reports that if it matters
-			o.Item = itemAt(found)
+			o.Item = ItemAt(found)
 		} else {
-			o.readItem(ctx, f, found)
+			o.Describe(ctx, f, found)
 		}
 		m, err := o.findReferrers(ctx, s, found)
 		if err != nil {
@@ -68,7 +68,7 @@ func Referrers(ctx context.Context, r Request) (o Object, err error) {
 		}
 		if isMissing && o.ReferrerCount == 0 && !m.HasUnread {
 			s.read = []string{f.Scan.Name()}
-			return s.notFound()
+			return s.NotFound()
 		}
 		err = o.place(ctx, m)
 		if isMissing {
@@ -89,7 +89,7 @@ const (
 )
 
 // findReferrers lists the oids of the referrers, those nearest to the root first, and garbage last.
-func (o *Object) findReferrers(ctx context.Context, s *search, found *graph.Found) (*graph.Map, error) {
+func (o *Object) findReferrers(ctx context.Context, s *Search, found *graph.Found) (*graph.Map, error) {
 	refers := make([]strength, found.View.Slots())
 	note := func(slot graph.Slot, r graph.Record) {
 		if slices.Contains(r.References, graph.Reference{OID: o.OID}) {
@@ -100,13 +100,13 @@ func (o *Object) findReferrers(ctx context.Context, s *search, found *graph.Foun
 	}
 	options := graph.MapOptions{Each: note, Skipped: func(m *graph.Map, slot graph.Slot) {
 		r, err := m.Load(m.OID(slot))
-		o.problem("", err)
+		o.AddProblem("", err)
 		note(slot, r)
 	}}
 	if found.Path != "" {
 		options.Within = &found.Location
 	}
-	m, err := s.makeMap(ctx, found.View, options)
+	m, err := s.MakeMap(ctx, found.View, options)
 	if err != nil {
 		return nil, err
 	}
@@ -134,15 +134,15 @@ func (o *Object) findReferrers(ctx context.Context, s *search, found *graph.Foun
 // place completes the referrers, and adds the way: the items on it, and the parts after the last one.
 func (o *Object) place(ctx context.Context, m *graph.Map) (err error) {
 	if o.ReferrerCount > maxReferrers {
-		o.problem("", fault.New(nil, "only %d of %d referrers are listed", maxReferrers, o.ReferrerCount).
+		o.AddProblem("", fault.New(nil, "only %d of %d referrers are listed", maxReferrers, o.ReferrerCount).
 			Remedy("those nearest to the root come first"))
 	}
 	for s, isPast := m.Slot(o.OID), false; m.Roles[s] >= graph.Part; s = m.From[s] {
 		isItem := m.Roles[s] == graph.Item
-		if isPast = isPast || isItem; isItem && len(o.Way) < 2*maxDepth || !isPast && len(o.Way) < maxDepth {
+		if isPast = isPast || isItem; isItem && len(o.Way) < 2*MaxDepth || !isPast && len(o.Way) < MaxDepth {
 			o.Way = append(o.Way, Place{OID: m.OID(s)})
 		} else if isItem || !isPast {
-			o.warn("the way from the root is too long to be shown in whole")
+			o.Warn("the way from the root is too long to be shown in whole")
 		}
 	}
 	if slices.Reverse(o.Way); o.Way == nil {

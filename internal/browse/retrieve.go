@@ -24,7 +24,7 @@ type Retrieved struct {
 	Notes []string
 }
 
-// Retrieve calls use with an object that is to be put back into a site. It searches as Dump does, but prefers the
+// Retrieve calls use with an object that is to be put back into a site. It searches as Show does, but prefers the
 // backups, whose records are verified. It takes the object from Data.fs only in two cases:
 //
 //   - Data.fs continues the last chain, and has the object after the end of that chain. use gets the chain too, to
@@ -55,7 +55,7 @@ type retrieval struct {
 	removedIn filestorage.TID
 	use       func(Retrieved) error
 
-	backups *search
+	backups *Search
 	// isDataKnown reports that Data.fs continues the last chain, so that a search in it would find nothing else.
 	isDataKnown bool
 	isTaken     bool  // use has succeeded with the later transactions of Data.fs
@@ -68,24 +68,24 @@ var (
 	errNothingLater  = errors.New("the backups have all that Data.fs has of the object")
 )
 
-func (x *retrieval) newSearch(r Request) *search {
-	s := newSearch(r, &Answer{})
-	s.goesOn = true
+func (x *retrieval) newSearch(r Request) *Search {
+	s := NewSearch(r, &Answer{})
+	s.GoesOn = true
 	s.removedIn = x.removedIn
-	s.notesNamesakes = x.removedIn == 0
+	s.NotesNamesakes = x.removedIn == 0
 	s.maxExpanded = 0 // a record of any size can be written out
 	return s
 }
 
 // searchOfData returns a search that reads only Data.fs.
-func (x *retrieval) searchOfData() *search {
+func (x *retrieval) searchOfData() *Search {
 	r := x.Request
 	r.Repository, r.Others = nil, nil
 	return x.newSearch(r)
 }
 
 // run calls use with the result of a search. With a backup, that must be a state after its end.
-func (x *retrieval) run(ctx context.Context, s *search, backup *timeline.File) error {
+func (x *retrieval) run(ctx context.Context, s *Search, backup *timeline.File) error {
 	return s.run(ctx, func(f *timeline.File, found *graph.Found) (more bool, _ error) {
 		if found == nil {
 			return true, nil
@@ -96,8 +96,8 @@ func (x *retrieval) run(ctx context.Context, s *search, backup *timeline.File) e
 				return false, errors.Join(err, errNothingLater)
 			}
 		}
-		return false, x.use(Retrieved{Found: found, File: f, Backup: backup, Name: s.name, IsGone: s.read != nil,
-			Notes: s.answer.Warnings})
+		return false, x.use(Retrieved{Found: found, File: f, Backup: backup, Name: s.Name, IsGone: s.read != nil,
+			Notes: s.Answer.Warnings})
 	})
 }
 
@@ -116,7 +116,7 @@ func (x *retrieval) tryLaterTransactions(ctx context.Context, backup *timeline.F
 			x.isDataKnown, err = data.Continues(ctx, end.TID)
 		}
 		if err == nil && last.TID > end.TID { // a folder may have been renamed since the last backup
-			x.backups.name.Learn(ctx, data.View)
+			x.backups.Name.Learn(ctx, data.View)
 		}
 		if err == nil && (!x.isDataKnown || last.TID <= end.TID) {
 			return errNothingLater
@@ -132,7 +132,7 @@ func (x *retrieval) tryLaterTransactions(ctx context.Context, backup *timeline.F
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case s.isFound && !errors.Is(err, errNothingLater):
-		x.backups.goesOn = false // an earlier chain has only another object of that name
+		x.backups.GoesOn = false // an earlier chain has only another object of that name
 		x.dataFailure = err
 	case !isNotThere(err):
 		x.dataFailure = err

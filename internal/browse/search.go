@@ -14,16 +14,18 @@ import (
 	"zodbrepl/restore"
 )
 
-// search finds the object of a request, and says in the answer what it has found. It decides whether a file has the
+// Search finds the object of a request, and says in the answer what it has found. It decides whether a file has the
 // object. Which file comes next is up to the timeline.
-type search struct {
+type Search struct {
 	Request
-	answer *Answer
-	name   *graph.Name
-	// goesOn: without IsExact, the earlier chains are searched too.
-	goesOn bool
-	// notesNamesakes: the answer says which other objects the name means.
-	notesNamesakes bool
+	// Answer gets what was found, and the problems.
+	Answer *Answer
+	// Name is the path or the oid of the request, as it was read.
+	Name *graph.Name
+	// GoesOn: without IsExact, the earlier chains are searched too.
+	GoesOn bool
+	// NotesNamesakes: the answer says which other objects the name means.
+	NotesNamesakes bool
 	// acceptsDamage: the object of an oid need not be readable, or exist.
 	acceptsDamage bool
 	// removedIn, unless it is 0, selects the object within the name that this transaction has removed.
@@ -36,8 +38,8 @@ type search struct {
 
 	missed  *graph.Found // the object before its removal, if the exact moment does not have it
 	read    []string     // the files that did not have it
-	isFound bool
-	doubt   error // of Data.fs
+	isFound bool         // a file has had it
+	doubt   error        // of Data.fs
 	// reached is the pack time of the last file that was searched to its end; 0: there is no such file.
 	reached filestorage.TID
 }
@@ -45,30 +47,35 @@ type search struct {
 // skipsOverlaps is a variable for tests, which compare a search with one that reads each chain.
 var skipsOverlaps = true
 
-func newSearch(r Request, a *Answer) *search {
-	s := &search{Request: r, answer: a, name: graph.NewName(r.Path, r.OID), maxExpanded: maxExpanded}
+// NewSearch returns a search that reports to an answer.
+func NewSearch(r Request, a *Answer) *Search {
+	s := &Search{Request: r, Answer: a, Name: graph.NewName(r.Path, r.OID), maxExpanded: maxExpanded}
 	s.Needs = &chainqueue.Needs{SkipsOverlaps: skipsOverlaps}
-	_, s.goesOn = graph.ParseUID(r.Path) // unlike a path, a UID that a file does not have is rarely mistyped
+	_, s.GoesOn = graph.ParseUID(r.Path) // unlike a path, a UID that a file does not have is rarely mistyped
 	told := 0
 	s.Tell = func(line string) { // after a typing error, each chain is read in vain
 		if !s.isFound && len(s.read) > told {
 			told = len(s.read)
-			r.Tell(fmt.Sprintf("%s does not have %s%s", s.read[len(s.read)-1], s.name, s.name.Path.Hint()))
+			r.Tell(fmt.Sprintf("%s does not have %s%s", s.read[len(s.read)-1], s.Name, s.Name.Path.Hint()))
 		}
 		r.Tell(line)
 	}
 	return s
 }
 
-func (s *search) origin(f *timeline.File) Origin {
+// OriginOf returns the Data.fs or the chain of a file.
+func (s *Search) OriginOf(f *timeline.File) Origin {
 	if f.Chain == "" {
 		return Origin{Data: s.Data}
 	}
 	return Origin{Repository: f.Repository.String(), Chain: f.Chain}
 }
 
-// once calls use with the object. An interruption is an error: there is no answer then.
-func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found) error) error {
+// IsFound reports whether a file has had the object.
+func (s *Search) IsFound() bool { return s.isFound }
+
+// Once calls use with the object. An interruption is an error: there is no answer then.
+func (s *Search) Once(ctx context.Context, use func(*timeline.File, *graph.Found) error) error {
 	err := s.run(ctx, func(f *timeline.File, found *graph.Found) (more bool, _ error) {
 		if found == nil {
 			return true, nil
@@ -78,38 +85,38 @@ func (s *search) once(ctx context.Context, use func(*timeline.File, *graph.Found
 	return cmp.Or(err, ctx.Err())
 }
 
-// each calls use with each file up to the one that has the object, and then while use returns true. found is nil for
-// all other files. An error after the object was found is a problem of the answer, and so is the end of ctx: use must
-// keep what it has gathered when it fails.
+// EachFile calls use with each file up to the one that has the object, and then while use returns true. found is nil
+// for all other files. An error after the object was found is a problem of the answer, and so is the end of ctx: use
+// must keep what it has gathered when it fails.
 //
 // use gets each state of the database, but not each chain: one is skipped if other files have all its states.
-func (s *search) each(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
+func (s *Search) EachFile(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
 	err := s.run(ctx, use)
 	if !s.isFound {
 		return err
 	}
 
 	if !errors.Is(err, restore.ErrMomentMissing) { // else no backup is older than Data.fs
-		s.answer.problem("", err)
+		s.Answer.AddProblem("", err)
 	}
 	if ctx.Err() != nil {
-		s.answer.interrupt(s.reached)
+		s.Answer.interrupt(s.reached)
 	}
 	return nil
 }
 
-// run is each, but returns any error.
-func (s *search) run(ctx context.Context, use func(*timeline.File, *graph.Found) (bool, error)) error {
-	s.Needs.AcceptsAnyCopy = s.goesOn && !s.IsExact
+// run is EachFile, but returns any error.
+func (s *Search) run(ctx context.Context, use func(*timeline.File, *graph.Found) (bool, error)) error {
+	s.Needs.AcceptsAnyCopy = s.GoesOn && !s.IsExact
 	source := s.Source
 	if s.skipsData {
 		source.Data = ""
 	}
 
 	err := source.Each(ctx, func(f *timeline.File) (more bool, err error) {
-		defer func() { s.answer.logins = loginSearch{} }()
+		defer s.Answer.SkipLogins()
 		found, err := s.enter(ctx, f)
-		if err != nil || !s.isFound && (s.IsExact || !s.goesOn) {
+		if err != nil || !s.isFound && (s.IsExact || !s.GoesOn) {
 			return false, err
 		}
 
@@ -123,18 +130,18 @@ func (s *search) run(ctx context.Context, use func(*timeline.File, *graph.Found)
 		return cmp.Or(ctx.Err(), s.failure(err))
 	}
 
-	s.answer.problem("", s.doubt)
+	s.Answer.AddProblem("", s.doubt)
 	if s.Others != nil {
-		s.answer.Warnings = append(s.answer.Warnings, s.Others.Unsearched()...)
+		s.Answer.Warnings = append(s.Answer.Warnings, s.Others.Unsearched()...)
 	}
 	return err
 }
 
 // enter prepares a file for a question. It returns the object if this is the first file that has it.
-func (s *search) enter(ctx context.Context, f *timeline.File) (found *graph.Found, err error) {
+func (s *Search) enter(ctx context.Context, f *timeline.File) (found *graph.Found, err error) {
 	f.MaxExpanded = s.maxExpanded
 	s.doubt = cmp.Or(s.doubt, f.Altered, f.Doubt)
-	s.answer.useLoginsOf(ctx, f.View)
+	s.Answer.UseLoginsOf(ctx, f.View)
 
 	isFirst := !s.isFound && s.read == nil
 	if isFirst && f.Chain != "" {
@@ -144,32 +151,32 @@ func (s *search) enter(ctx context.Context, f *timeline.File) (found *graph.Foun
 		err = s.beforeFirst(ctx, f)
 	}
 	if !s.isFound && err == nil {
-		found, err = s.find(ctx, f)
+		found, err = s.FindIn(ctx, f)
 	}
 
 	if f.Damage != nil && s.isFound {
-		s.answer.problem("", fault.New(fault.Corrupt, "%s may have damaged records: %v", f.Scan.Name(), f.Damage).
+		s.Answer.AddProblem("", fault.New(fault.Corrupt, "%s may have damaged records: %v", f.Scan.Name(), f.Damage).
 			Remedy("choose an earlier chain with --at: %s", fault.Run("list", "-r", f.Repository)))
 	}
 	return found, err
 }
 
 // failure returns the error of a search that has ended without the object. err is that of its last file, or nil.
-func (s *search) failure(err error) error {
+func (s *Search) failure(err error) error {
 	switch {
 	case err == nil, s.read != nil && errors.Is(err, restore.ErrMomentMissing): // no backup is older than Data.fs
-		return s.notFound()
+		return s.NotFound()
 	case s.read != nil:
-		return fault.New(nil, "%s does not have %s%s; the search has failed", s.read[0], s.name,
-			s.name.Path.Hint()).Because(err)
+		return fault.New(nil, "%s does not have %s%s; the search has failed", s.read[0], s.Name,
+			s.Name.Path.Hint()).Because(err)
 	}
 	return err
 }
 
 // noteReached records that a file was searched to its end.
-func (s *search) noteReached(ctx context.Context, f *timeline.File) error {
+func (s *Search) noteReached(ctx context.Context, f *timeline.File) error {
 	s.Needs.Since = s.Since
-	if errors.Is(s.answer.worst, fault.Corrupt) { // another chain may have intact what this file has damaged
+	if errors.Is(s.Answer.worst, fault.Corrupt) { // another chain may have intact what this file has damaged
 		s.Needs.SkipsOverlaps = false
 	}
 
@@ -180,14 +187,14 @@ func (s *search) noteReached(ctx context.Context, f *timeline.File) error {
 	return err
 }
 
-// find returns the object if the file has it, and describes it in the answer.
-func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, error) {
+// FindIn returns the object if the file has it, and describes it in the answer.
+func (s *Search) FindIn(ctx context.Context, f *timeline.File) (*graph.Found, error) {
 	locate := s.newest
 	if s.removedIn != 0 {
 		locate = s.removedByLast
 	}
 	found, err := locate(ctx, f)
-	if oid := s.name.OID; found == nil && s.acceptsDamage && oid != nil {
+	if oid := s.Name.OID; found == nil && s.acceptsDamage && oid != nil {
 		found, err = &graph.Found{Location: graph.Location{Step: graph.Step{OID: *oid}}, View: f.View}, ctx.Err()
 	}
 	if err != nil {
@@ -201,46 +208,46 @@ func (s *search) find(ctx context.Context, f *timeline.File) (*graph.Found, erro
 	if err != nil {
 		return nil, err
 	}
-	a := s.answer
-	a.Origin, a.Path, a.OID, a.LastTID, a.LastTime = s.origin(f), found.Path, found.OID, last.TID, last.TID.Time()
-	if s.isFound = true; found.Removal != nil && s.name.IsBlobFile() {
-		a.warn("%s has replaced this file of the blob", tidText(found.Removal.TID))
+	a := s.Answer
+	a.Origin, a.Path, a.OID, a.LastTID, a.LastTime = s.OriginOf(f), found.Path, found.OID, last.TID, last.TID.Time()
+	if s.isFound = true; found.Removal != nil && s.Name.IsBlobFile() {
+		a.Warn("%s has replaced this file of the blob", TIDText(found.Removal.TID))
 	} else if found.Removal != nil {
-		a.Removal = new(a.change(*found.Removal))
+		a.Removal = new(a.ChangeOf(*found.Removal))
 	} else if s.read != nil {
 		a.Removal = &Change{}
 	}
-	if s.name.Note != "" {
-		a.warn("%s", s.name.Note)
+	if s.Name.Note != "" {
+		a.Warn("%s", s.Name.Note)
 	}
-	if s.notesNamesakes {
+	if s.NotesNamesakes {
 		s.noteNamesakes(ctx, f, found)
 	}
 	if s.At.Named && last.TID != s.At.TID && s.removedIn == 0 {
-		a.warn("no transaction has the tid %s: this is the state after the last earlier one", s.At.TID)
+		a.Warn("no transaction has the tid %s: this is the state after the last earlier one", s.At.TID)
 	}
 	return found, nil
 }
 
-// makeMap makes a map whose unreadable objects are problems of the answer.
-func (s *search) makeMap(ctx context.Context, v graph.View, o graph.MapOptions) (*graph.Map, error) {
+// MakeMap makes a map whose unreadable objects are problems of the answer.
+func (s *Search) MakeMap(ctx context.Context, v graph.View, o graph.MapOptions) (*graph.Map, error) {
 	var oids []filestorage.OID
 	var errs []error
 	o.Progress, o.Unread = s.Count, func(oid filestorage.OID, err error) {
-		if len(oids) < listed {
+		if len(oids) < MaxListed {
 			oids, errs = append(oids, oid), append(errs, err)
 		}
 	}
 	m, err := v.Map(ctx, o)
 	for i := 0; i < len(oids) && err == nil; i++ {
 		path, _ := m.Path(ctx, m.Slot(oids[i])) // the error has the oid
-		s.answer.problem(path, errs[i])
+		s.Answer.AddProblem(path, errs[i])
 	}
 	return m, err
 }
 
-// withPath returns an item that was found by its oid as if it was found by its path, and any other object as it is.
-func (s *search) withPath(ctx context.Context, found *graph.Found) *graph.Found {
+// WithPath returns an item that was found by its oid as if it was found by its path, and any other object as it is.
+func (s *Search) WithPath(ctx context.Context, found *graph.Found) *graph.Found {
 	if found.Path != "" {
 		return found
 	}
@@ -250,8 +257,8 @@ func (s *search) withPath(ctx context.Context, found *graph.Found) *graph.Found 
 	}
 	path, _ := m.Path(ctx, m.Slot(found.OID))
 	if at, _ := found.View.Locate(ctx, graph.NewPath(path)); at != nil && at.OID == found.OID {
-		s.name.SetPath(path)
-		s.answer.Path, at.Removal = path, found.Removal
+		s.Name.SetPath(path)
+		s.Answer.Path, at.Removal = path, found.Removal
 		return at
 	}
 	return found

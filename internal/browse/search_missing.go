@@ -11,10 +11,10 @@ import (
 	"zodbrepl/internal/repo/catalog"
 )
 
-// notFound returns the error of a search whose files do not have the object.
-func (s *search) notFound() error {
+// NotFound returns the error of a search whose files do not have the object.
+func (s *Search) NotFound() error {
 	if s.read == nil {
-		return fault.New(timeline.ErrNotFound, "no copy of the backups can be searched for %s", s.name)
+		return fault.New(timeline.ErrNotFound, "no copy of the backups can be searched for %s", s.Name)
 	}
 
 	where, when := cmp.Or(s.read...), ""
@@ -26,7 +26,7 @@ func (s *search) notFound() error {
 	} else if s.IsExact {
 		when = " at that recovery point"
 	}
-	e := fault.New(timeline.ErrNotFound, "%s does not have %s%s%s", where, s.name, when, s.name.Path.Hint())
+	e := fault.New(timeline.ErrNotFound, "%s does not have %s%s%s", where, s.Name, when, s.Name.Path.Hint())
 	ofName := s.nameNotFound(e)
 	switch {
 	case s.doubt != nil:
@@ -35,23 +35,23 @@ func (s *search) notFound() error {
 		return ofName
 	case s.missed != nil:
 		tid := s.missed.Removal.TID
-		return fault.New(timeline.ErrNotFound, "%s does not have %s%s: %s had removed it", where, s.name, when,
-			tidText(tid)).Remedy("give --at before:%s", tid)
-	case s.name.OID != nil && !s.acceptsDamage:
+		return fault.New(timeline.ErrNotFound, "%s does not have %s%s: %s had removed it", where, s.Name, when,
+			TIDText(tid)).Remedy("give --at before:%s", tid)
+	case s.Name.OID != nil && !s.acceptsDamage:
 		return e.Remedy("check the oid: it is hexadecimal\n" +
 			"if it is from a POSKeyError, show --referrers lists the objects that refer to it")
-	case s.name.OID != nil:
+	case s.Name.OID != nil:
 		return e.Remedy("check the oid: it is hexadecimal; no object refers to it either")
-	case s.name.Path == nil:
+	case s.Name.Path == nil:
 		return e.Remedy("check the name of the file; if a pack has removed its blob, give an earlier recovery point " +
 			"with --at")
-	case s.name.Path.Dangling != nil:
+	case s.Name.Path.Dangling != nil:
 		return e.Remedy("give an earlier recovery point with --at; show --referrers --oid %#x lists what else "+
-			"refers to it", uint64(*s.name.Path.Dangling))
-	case s.name.Path.Holder != "":
-		return fault.New(timeline.ErrNoObject, "%s is not an object, but an attribute of %s", s.name.Path,
-			s.name.Path.Holder).Remedy("give the path %s: show prints its attributes, and dump --field writes one",
-			fault.Text(fault.Quote(graph.Typable(s.name.Path.Holder))))
+			"refers to it", uint64(*s.Name.Path.Dangling))
+	case s.Name.Path.Holder != "":
+		return fault.New(timeline.ErrNoObject, "%s is not an object, but an attribute of %s", s.Name.Path,
+			s.Name.Path.Holder).Remedy("give the path %s: show prints its attributes, and dump --field writes one",
+			fault.Text(fault.Quote(graph.Typable(s.Name.Path.Holder))))
 	case s.IsExact && s.removedIn == 0:
 		return e.Remedy("it may have been created later: omit --at, or check the path with ls of its folder\n" +
 			"if it was renamed or moved since, get its oid from show without --at, and give that as --oid")
@@ -63,8 +63,8 @@ func (s *search) notFound() error {
 		"if it was removed, ls --deleted of its folder shows when")
 }
 
-// whyNoEarlier returns why a history ends at a pack. A chain that has lost a file is a problem of the answer.
-func (s *search) whyNoEarlier(ctx context.Context) string {
+// WhyNoEarlier returns why a history ends at a pack. A chain that has lost a file is a problem of the answer.
+func (s *Search) WhyNoEarlier(ctx context.Context) string {
 	if ctx.Err() != nil {
 		return "the search was interrupted"
 	}
@@ -79,7 +79,7 @@ func (s *search) whyNoEarlier(ctx context.Context) string {
 	return "no earlier backup was read; if another copy retains more, give it with -r"
 }
 
-func (s *search) noteLostFiles(ctx context.Context) {
+func (s *Search) noteLostFiles(ctx context.Context) {
 	if s.Repository == nil {
 		return
 	}
@@ -93,6 +93,7 @@ func (s *search) noteLostFiles(ctx context.Context) {
 		lost = append(lost, chain.Problems...)
 	}
 	if len(lost) > 0 {
-		s.answer.problem("", fault.New(nil, "").Because(lost[0]).Remedy("%s", fault.Run("verify", "-r", s.Repository)))
+		s.Answer.AddProblem("", fault.New(nil, "").Because(lost[0]).
+			Remedy("%s", fault.Run("verify", "-r", s.Repository)))
 	}
 }

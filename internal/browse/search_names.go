@@ -12,10 +12,10 @@ import (
 
 // newest returns the object of the name in a file, nil if it has none. At an exact moment, the name may be a path that
 // the object has got later, if the live Data.fs shows that.
-func (s *search) newest(ctx context.Context, f *timeline.File) (*graph.Found, error) {
-	s.name.Progress = s.Count
-	found, err := s.name.Newest(ctx, f.View)
-	if found != nil || err != nil || !s.IsExact || s.Data == "" || !s.name.IsOpen() {
+func (s *Search) newest(ctx context.Context, f *timeline.File) (*graph.Found, error) {
+	s.Name.Progress = s.Count
+	found, err := s.Name.Newest(ctx, f.View)
+	if found != nil || err != nil || !s.IsExact || s.Data == "" || !s.Name.IsOpen() {
 		return found, err
 	}
 
@@ -23,47 +23,47 @@ func (s *search) newest(ctx context.Context, f *timeline.File) (*graph.Found, er
 		Log: slog.New(slog.DiscardHandler)}
 	err = live.Each(ctx, func(later *timeline.File) (more bool, _ error) {
 		later.MaxExpanded = maxExpanded
-		s.name.Learn(ctx, later.View)
+		s.Name.Learn(ctx, later.View)
 		return false, nil
 	})
 	if err != nil { // the moment can be read without it, so the error is that the moment does not have the path
 		return nil, ctx.Err()
 	}
-	return s.name.Newest(ctx, f.View)
+	return s.Name.Newest(ctx, f.View)
 }
 
 // listedNamesakes is how many other objects of a name get a note.
 const listedNamesakes = 3
 
 // noteNamesakes says how to select the other objects that the name means in a file.
-func (s *search) noteNamesakes(ctx context.Context, f *timeline.File, found *graph.Found) {
-	if s.IsExact && !s.name.IsLaterPath { // the moment has selected one
+func (s *Search) noteNamesakes(ctx context.Context, f *timeline.File, found *graph.Found) {
+	if s.IsExact && !s.Name.IsLaterPath { // the moment has selected one
 		return
 	}
 
-	others := s.name.Namesakes(ctx, f.View, found)
+	others := s.Name.Namesakes(ctx, f.View, found)
 	for _, other := range others[:min(len(others), listedNamesakes)] {
 		what := "another item"
 		if other.OID == found.OID {
 			what = "a later state of this item"
 		}
-		s.answer.warn("the name also means %s; select that with --oid %#x --at %s", what, uint64(other.OID),
+		s.Answer.Warn("the name also means %s; select that with --oid %#x --at %s", what, uint64(other.OID),
 			other.LastTID)
 	}
 	if more := len(others) - listedNamesakes; more > 0 {
-		s.answer.warn("the name also means %s; ls --deleted lists deleted items", fault.Count(more, "earlier item"))
+		s.Answer.Warn("the name also means %s; ls --deleted lists deleted items", fault.Count(more, "earlier item"))
 	}
 }
 
 // nameNotFound returns the error about a name that is not the object's path, nil for any other case. e says what was
 // not found, and where.
-func (s *search) nameNotFound(e *fault.Error) error {
-	n := s.name
+func (s *Search) nameNotFound(e *fault.Error) error {
+	n := s.Name
 	switch {
 	case s.missed != nil && n.IsLaterPath:
 		tid := s.missed.Removal.TID
 		return fault.New(timeline.ErrNotFound, "%s, but %s had removed it before that recovery point", n.Note,
-			tidText(tid)).Remedy("%s", selectionBefore(s.missed))
+			TIDText(tid)).Remedy("%s", selectionBefore(s.missed))
 	case s.missed != nil:
 		return nil
 	case n.Unread() != nil:

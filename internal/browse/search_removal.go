@@ -18,12 +18,12 @@ var errNoTransaction = errors.Join(fault.Gap, timeline.ErrNotFound)
 
 // removedByLast returns the only object within the name that the last transaction of a file has removed, as it was
 // just before. It returns nil if the name meant nothing then.
-func (s *search) removedByLast(ctx context.Context, f *timeline.File) (*graph.Found, error) {
+func (s *Search) removedByLast(ctx context.Context, f *timeline.File) (*graph.Found, error) {
 	t, _, err := f.Last()
 	if err != nil {
 		return nil, err
 	}
-	origin := s.origin(f)
+	origin := s.OriginOf(f)
 	where := origin.Repository + origin.Data
 	if t.TID != s.removedIn {
 		return nil, fault.New(errNoTransaction, "%s has no transaction %s", where, s.removedIn).
@@ -35,10 +35,10 @@ func (s *search) removedByLast(ctx context.Context, f *timeline.File) (*graph.Fo
 			t.TID, where).Remedy("give the object with --path instead of --removed-in")
 	}
 
-	if _, err := s.name.Newest(ctx, before); err != nil { // this settles the reading of the name
+	if _, err := s.Name.Newest(ctx, before); err != nil { // this settles the reading of the name
 		return nil, err
 	}
-	within, err := before.Locate(ctx, s.name.Target())
+	within, err := before.Locate(ctx, s.Name.Target())
 	if within == nil || err != nil {
 		return nil, err
 	}

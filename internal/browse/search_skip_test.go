@@ -1,4 +1,4 @@
-package browse
+package browse_test
 
 import (
 	"bytes"
@@ -24,7 +24,11 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/browse"
+	. "zodbrepl/internal/browse/browsetest"
 	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/internal/browse/inventory"
+	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/restoretest"
@@ -42,16 +46,16 @@ func (o *otherCopies) Unsearched() []string                                  { r
 
 // readingEachChain returns the result of a question whose search skips only the beginnings of later chains.
 func readingEachChain[T any](ask func() T) T {
-	skipsOverlaps = false
-	defer func() { skipsOverlaps = true }()
+	*browse.SkipsOverlaps = false
+	defer func() { *browse.SkipsOverlaps = true }()
 	return ask()
 }
 
 // past is a database whose root has the items n10, n11 and so on, each with that number as its oid.
 type past struct {
-	*site
-	items  map[oid]bool
-	last   oid
+	*Site
+	items  map[OID]bool
+	last   OID
 	states []pastState // after each transaction of the present history
 	others []backend.Source
 }
@@ -59,11 +63,11 @@ type past struct {
 type pastState struct {
 	tid   filestorage.TID
 	data  []byte
-	items map[oid]bool
+	items map[OID]bool
 }
 
 func newPast(t *testing.T) *past {
-	p := &past{site: &site{Vault: restoretest.NewVault(t)}, items: map[oid]bool{}, last: 9}
+	p := &past{Site: &Site{Vault: restoretest.NewVault(t)}, items: map[OID]bool{}, last: 9}
 	p.create()
 	return p
 }
@@ -73,11 +77,11 @@ func (p *past) change(records ...fixtures.Record) {
 	for _, id := range slices.Sorted(maps.Keys(p.items)) {
 		entries = append(entries, fmt.Sprint("n", uint64(id)), id)
 	}
-	tid := p.commit(fmt.Sprint("user", len(p.states)), append(records, graphtest.Mapping(0, entries...))...)
+	tid := p.Store(fmt.Sprint("user", len(p.states)), append(records, graphtest.Mapping(0, entries...))...)
 	p.states = append(p.states, pastState{tid, p.Bytes(), maps.Clone(p.items)})
 }
 
-func (p *past) edited(id oid) fixtures.Record { return item(id, "title", p.Clock.String()) }
+func (p *past) edited(id OID) fixtures.Record { return Item(id, "title", p.Clock.String()) }
 
 func (p *past) create() {
 	p.last++
@@ -85,7 +89,7 @@ func (p *past) create() {
 	p.change(p.edited(p.last))
 }
 
-func (p *past) remove(id oid) {
+func (p *past) remove(id OID) {
 	delete(p.items, id)
 	p.change()
 }
@@ -125,7 +129,7 @@ func (p *past) copyAndPrune(keep int, hasLog bool) {
 
 // splitOff adds the copy of a former master that has gone on for a while. Its clock is half a minute ahead.
 func (p *past) splitOff(transactions int) {
-	former := &past{site: &site{Vault: restoretest.NewVault(p.T)}, items: maps.Clone(p.items), last: p.last + 100,
+	former := &past{Site: &Site{Vault: restoretest.NewVault(p.T)}, items: maps.Clone(p.items), last: p.last + 100,
 		states: slices.Clone(p.states)}
 	former.Clock = p.Clock.Add(30 * time.Second)
 	former.rollBack(0)
@@ -167,15 +171,15 @@ func (p *past) step(rng *rand.Rand) {
 }
 
 // findings returns all that the searches find, without the chains in which they find it.
-func (p *past) findings(change ...func(*Request)) (all []string, chains int) {
-	note := func(a Answer, err error, rows ...string) {
+func (p *past) findings(change ...func(*browse.Request)) (all []string, chains int) {
+	note := func(a browse.Answer, err error, rows ...string) {
 		all = append(all, fmt.Sprint(err, a.Path, a.LastTID, a.Removal, a.Problems, a.Warnings))
 		all = append(all, rows...)
-		chains += p.chains
+		chains += p.Chains
 	}
-	change = append(change, func(r *Request) { r.Others = &otherCopies{all: p.others} })
+	change = append(change, func(r *browse.Request) { r.Others = &otherCopies{all: p.others} })
 
-	l, err := Removed(p.T.Context(), p.ask("/", change...), nil)
+	l, err := inventory.Removed(p.T.Context(), p.Ask("/", change...), nil)
 	var rows []string
 	for _, r := range l.Removed {
 		rows = append(rows, fmt.Sprint(r.Path, r.Title, r.LastTID, r.By, r.IsMoved))
@@ -183,20 +187,20 @@ func (p *past) findings(change ...func(*Request)) (all []string, chains int) {
 	slices.Sort(rows)
 	note(l.Answer, err, append(rows, l.Since.String())...)
 
-	changes := p.ask("", change...)
+	changes := p.Ask("", change...)
 	changes.Since = cmp.Or(changes.Since, p.states[0].tid)
 	rows = nil
-	l, err = Changes(p.T.Context(), changes, func(_ *Listing, some []ChangedItem) error {
+	changed, err := period.List(p.T.Context(), changes, func(_ *period.Listing, some []period.ChangedItem) error {
 		for _, c := range some {
 			rows = append(rows, fmt.Sprint(c.Path, c.Kind, c.Users, c.LastChange))
 		}
 		return nil
 	})
 	slices.Sort(rows)
-	note(l.Answer, err, append(rows, l.Since.String())...)
+	note(changed.Answer, err, append(rows, changed.Since.String())...)
 
-	for id := oid(10); id <= p.last; id += 3 {
-		o, err := History(p.T.Context(), p.ask(fmt.Sprint("/n", uint64(id)), change...))
+	for id := OID(10); id <= p.last; id += 3 {
+		o, err := readHistory(p.T.Context(), p.Ask(fmt.Sprint("/n", uint64(id)), change...))
 		if err != nil {
 			err = fmt.Errorf("exit code %d", fault.ExitCode(err))
 		}
@@ -220,9 +224,9 @@ func TestASearchFindsTheSameWithAndWithoutSkippingChains(t *testing.T) {
 		}
 
 		moment := p.states[rng.IntN(len(p.states))].tid
-		source := []func(*Request){func(*Request) {}, onlyRepository}[rng.IntN(2)]
-		limited := []func(*Request){at(moment), since(moment)}[rng.IntN(2)]
-		for _, period := range []func(*Request){func(*Request) {}, limited} {
+		source := []func(*browse.Request){func(*browse.Request) {}, OnlyRepository}[rng.IntN(2)]
+		limited := []func(*browse.Request){At(moment), Since(moment)}[rng.IntN(2)]
+		for _, period := range []func(*browse.Request){func(*browse.Request) {}, limited} {
 			got, skipping := p.findings(source, period)
 			each := 0
 			want := readingEachChain(func() (want []string) {
@@ -241,7 +245,7 @@ func newNightly(t *testing.T, nights int) *past {
 	for range nights {
 		p.create()
 	}
-	for night := range oid(nights) {
+	for night := range OID(nights) {
 		p.remove(10 + night)
 		p.Backup()
 		p.packKeeping(7)
@@ -273,8 +277,8 @@ func (m *meteredSource) Open(ctx context.Context, name string) (io.ReadCloser, e
 }
 
 // announced returns the rows of a search for removals, and how many chains it announces and reads.
-func (p *past) announced(change ...func(*Request)) (rows []string, announced string, read int) {
-	rows, _ = p.removed("/", append(change, func(r *Request) {
+func (p *past) announced(change ...func(*browse.Request)) (rows []string, announced string, read int) {
+	rows, _ = p.Removed("/", append(change, func(r *browse.Request) {
 		r.Tell = func(line string) {
 			read += strings.Count(line, "of scratch space")
 			if m := regexp.MustCompile(`goes on in (\d+) earlier`).FindStringSubmatch(line); m != nil {
@@ -293,13 +297,13 @@ func TestASearchOfNightlyPacksReadsOneChainOfSevenAndAnnouncesThat(t *testing.T)
 	}
 
 	source := &meteredSource{Dir: p.Repo}
-	rows, announced, read := p.announced(func(r *Request) { r.Repository = source })
+	rows, announced, read := p.announced(func(r *browse.Request) { r.Repository = source })
 	require.Equal(t, []any{24, "4", 4}, []any{len(rows), announced, read})
 	require.Positive(t, source.bytes.Load())
 	require.Less(t, source.bytes.Load(), total/4)
 
 	for nights, chains := range map[int]int{7: 0, 8: 1, 14: 1, 15: 2} {
-		rows, announced, read = p.announced(since(p.states[len(p.states)-1-nights].tid))
+		rows, announced, read = p.announced(Since(p.states[len(p.states)-1-nights].tid))
 		require.Equal(t, []any{nights, strings.TrimPrefix(fmt.Sprint(chains), "0"), chains},
 			[]any{len(rows), announced, read}, "since %d nights", nights)
 	}
@@ -312,19 +316,19 @@ func TestAChainThatCannotBeReadReplacesNoOther(t *testing.T) {
 	require.NoError(t, os.Chmod(damaged, 0o600))
 	restoretest.Overwrite(t, damaged, 40, []byte("damage"))
 
-	rows, l := p.removed("/")
+	rows, l := p.Removed("/")
 	require.Len(t, rows, 12)
 	require.NoError(t, l.Err())
 }
 
 func TestADamagedRecordIsLookedForInTheChainsThatWouldBeSkipped(t *testing.T) {
 	p := newNightly(t, 12)
-	p.change(item(p.last, "text", strings.Repeat("x", 70<<10))) // the end of Data.fs still matches its backup
+	p.change(Item(p.last, "text", strings.Repeat("x", 70<<10))) // the end of Data.fs still matches its backup
 	p.Backup()
-	root := graphtest.Mapping(0, "n20", oid(20), "n21", oid(21), "n22", oid(22)).Data // two removals ago
+	root := graphtest.Mapping(0, "n20", OID(20), "n21", OID(21), "n22", OID(22)).Data // two removals ago
 	restoretest.Overwrite(t, p.G.Path(), int64(bytes.Index(p.Bytes(), root)), []byte{0xff, 0xff, 0xff})
 
-	rows, l := p.removed("/")
+	rows, l := p.Removed("/")
 	require.ErrorIs(t, l.Err(), fault.Corrupt)
 	require.Len(t, rows, 12)
 	require.NotContains(t, fmt.Sprint(rows), `by ""`)
@@ -355,14 +359,14 @@ func TestAnAbandonedChainIsReadAndTheAnnouncementCorrected(t *testing.T) {
 	p.Backup()
 	p.packKeeping(7)
 
-	rows, announced, read := p.announced(onlyRepository)
+	rows, announced, read := p.announced(OnlyRepository)
 	require.Contains(t, rows, fmt.Sprintf(`/n%d by "user25" moved true`, uint64(p.last)))
 	require.Equal(t, []any{"3 3", 5}, []any{announced, read}, "the first chain, one of three, and three more")
 }
 
 func TestAnExactMomentDoesNotHideTheEarlierChains(t *testing.T) {
 	p := newNightly(t, 12)
-	rows, l := p.removed("/", onlyRepository, at(p.G.LastTID()), func(r *Request) { r.At.Exact = true })
+	rows, l := p.Removed("/", OnlyRepository, At(p.G.LastTID()), func(r *browse.Request) { r.At.Exact = true })
 	require.Len(t, rows, 12)
 	require.Empty(t, l.Warnings)
 }

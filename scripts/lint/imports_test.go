@@ -18,17 +18,29 @@ import (
 // stands for a package and all below it. Tests are freer: one may drive a whole chain from below, but none imports a
 // command.
 var allowed = []struct{ from, to string }{
-	{"internal/browse", "internal/... filestorage filestorage/objects incremental/blob incremental/repository " +
-		"restore"},
-	{"internal/browse/changes", "filestorage internal/fault internal/text/worddiff"},
-	{"internal/browse/classes", "filestorage filestorage/objects internal/browse/graph internal/fault " +
-		"internal/zodb/pickle"},
-	{"internal/browse/content", "internal/browse/changes " +
-		"filestorage filestorage/objects internal/browse/graph internal/fault " +
-		"internal/text/units internal/zodb/pickle"},
+	{"internal/browse", "filestorage incremental/blob incremental/repository internal/browse/content " +
+		"internal/browse/graph internal/browse/timeline internal/fault internal/repo/... restore"},
+	{"internal/browse/browsetest", "internal/... filestorage fixtures incremental incremental/blob restore " +
+		"restore/restoretest"},
+	{"internal/browse/classes", "filestorage filestorage/objects internal/browse internal/browse/graph " +
+		"internal/browse/timeline internal/fault internal/zodb/pickle"},
+	{"internal/browse/content", "filestorage filestorage/objects internal/browse/graph internal/browse/statediff " +
+		"internal/fault internal/text/units internal/zodb/pickle"},
+	{"internal/browse/diskusage", "filestorage filestorage/objects incremental/blob internal/browse " +
+		"internal/browse/graph internal/browse/timeline internal/fault"},
+	{"internal/browse/dump", "filestorage incremental/blob incremental/repository internal/browse " +
+		"internal/browse/content internal/browse/graph internal/browse/timeline internal/fault internal/streams " +
+		"internal/sys/... internal/text/..."},
 	{"internal/browse/graph", "filestorage filestorage/objects internal/fault internal/streams internal/zodb/pickle " +
 		"internal/zodb/sweep"},
 	{"internal/browse/graph/graphtest", "filestorage fixtures"},
+	{"internal/browse/inventory", "filestorage internal/browse internal/browse/content internal/browse/graph " +
+		"internal/browse/timeline internal/fault internal/text/fold internal/zodb/pickle"},
+	{"internal/browse/itemhistory", "filestorage internal/browse internal/browse/content internal/browse/graph " +
+		"internal/browse/timeline internal/fault internal/browse/statediff"},
+	{"internal/browse/period", "filestorage internal/browse internal/browse/content internal/browse/graph " +
+		"internal/browse/timeline internal/fault"},
+	{"internal/browse/statediff", "filestorage internal/fault internal/text/worddiff"},
 	{"internal/browse/timeline", "internal/... filestorage incremental/backend incremental/blob " +
 		"incremental/repository restore restore/diff"},
 	{"internal/fault", "internal/text/plain"},
@@ -252,7 +264,7 @@ var libraries = map[string][]string{
 
 // testOnly lists the packages that exist for tests: no package of the product imports them.
 var testOnly = []string{"fixtures/...", "internal/testing/...", "internal/browse/graph/graphtest",
-	"restore/restoretest", "transport/placetest", "scripts/..."}
+	"internal/browse/browsetest", "restore/restoretest", "transport/placetest", "scripts/..."}
 
 // goPackage is what go list tells of a package.
 type goPackage struct {

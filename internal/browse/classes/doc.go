@@ -1,9 +1,7 @@
 // Package classes finds the records of a database that name a class, and says what keeps each of them in use.
 //
 //	name, err := classes.ParseName("No module named 'collective.example'")
-//	search := classes.NewSearch(name, view, within, problem)
-//	m, err := view.Map(ctx, search.MapOptions())
-//	result, err := search.Finish(ctx, m)
+//	uses, err := classes.Find(ctx, request, name)
 //
 // Promises:
 //

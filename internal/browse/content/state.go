@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse/changes"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/statediff"
 )
 
 // The limits of a State, in bytes of memory. A value takes valueSize, and a string its bytes too.
@@ -21,20 +21,20 @@ const (
 
 // State returns a copy of the item that stays valid when its file is closed. digests are those of the item. The
 // attributes that have the same digest in another revision are taken from that; other may be nil.
-func (it *Item) State(digests map[string]uint64, other *changes.State) *changes.State {
+func (it *Item) State(digests map[string]uint64, other *statediff.State) *statediff.State {
 	aside := *it // recognizing a file must not count for the last record or the digests of the item
 	aside.walk = it.walk.Aside()
 	aside.used = map[filestorage.OID]filestorage.TID{}
 
-	r := stateReader{item: &aside, left: maxState, known: map[string]*changes.Attribute{},
+	r := stateReader{item: &aside, left: maxState, known: map[string]*statediff.Attribute{},
 		isInShare: map[filestorage.OID]bool{}}
 	r.remember(other)
 	for _, a := range it.Attributes {
 		addParts(r.isInShare, a)
 	}
 
-	class := changes.Seal(changes.Value{Text: it.Class()})
-	r.state.Attributes = []changes.Attribute{{Name: "(class)", Value: class}}
+	class := statediff.Seal(statediff.Value{Text: it.Class()})
+	r.state.Attributes = []statediff.Attribute{{Name: "(class)", Value: class}}
 	own, isFile := r.addOwnFile()
 	for _, a := range it.Attributes {
 		if a.Name == annotations {
@@ -48,13 +48,13 @@ func (it *Item) State(digests map[string]uint64, other *changes.State) *changes.
 
 type stateReader struct {
 	item      *Item
-	state     changes.State
-	left      int                           // of maxState
-	known     map[string]*changes.Attribute // of another revision; nil for a name that repeats
-	isInShare map[filestorage.OID]bool      // the parts of all attributes, without the holders of members
+	state     statediff.State
+	left      int                             // of maxState
+	known     map[string]*statediff.Attribute // of another revision; nil for a name that repeats
+	isInShare map[filestorage.OID]bool        // the parts of all attributes, without the holders of members
 }
 
-func (r *stateReader) remember(other *changes.State) {
+func (r *stateReader) remember(other *statediff.State) {
 	if other == nil {
 		return
 	}
@@ -77,7 +77,7 @@ func addParts(parts map[filestorage.OID]bool, a Attribute) {
 
 // add adds an attribute. digest is 0 if it is not known.
 func (r *stateReader) add(a Attribute, digest uint64) {
-	copied := changes.Attribute{Name: a.Name, Digest: digest}
+	copied := statediff.Attribute{Name: a.Name, Digest: digest}
 	known := r.known[a.Name]
 	delete(r.known, a.Name)
 
@@ -85,7 +85,7 @@ func (r *stateReader) add(a Attribute, digest uint64) {
 	case digest != 0 && known != nil && known.Digest == digest:
 		copied = *known
 	case digest != 0 && summary != "":
-		copied.Value = changes.Seal(changes.Value{Shape: changes.Summary, Text: summary, Content: digest})
+		copied.Value = statediff.Seal(statediff.Value{Shape: statediff.Summary, Text: summary, Content: digest})
 	default:
 		copied.Value, copied.Size = r.copy(a, digest)
 		copied.Field = r.fieldOf(a)
@@ -107,7 +107,7 @@ func summaryOf(name string) string {
 }
 
 // copy returns the value of an attribute, and its size.
-func (r *stateReader) copy(a Attribute, digest uint64) (*changes.Value, int) {
+func (r *stateReader) copy(a Attribute, digest uint64) (*statediff.Value, int) {
 	limit := max(min(r.left, maxAttribute), reserved/len(r.item.Attributes))
 	c := r.copier(a, limit)
 	value := c.value(a.Value)
@@ -118,7 +118,7 @@ func (r *stateReader) copy(a Attribute, digest uint64) (*changes.Value, int) {
 	err := fmt.Errorf("too large to compare: the limits are %d MiB of memory for an attribute (about %d values), "+
 		"%d MiB for an item, and %d levels", maxAttribute>>20, maxAttribute/valueSize/10_000*10_000, maxState>>20,
 		maxLevels)
-	return changes.Seal(changes.Value{Shape: changes.Unread, Text: "(too large)", Err: err, Content: digest}), 0
+	return statediff.Seal(statediff.Value{Shape: statediff.Unread, Text: "(too large)", Err: err, Content: digest}), 0
 }
 
 // copier follows the references to the parts that count for the digest of an attribute, and to no others.
@@ -133,20 +133,20 @@ func (r *stateReader) copier(a Attribute, limit int) *copier {
 	}
 	hasUnread := slices.ContainsFunc(a.shares, func(s *graph.Share) bool { return s.Unread != nil })
 	return &copier{item: r.item, isPart: isPart, hasUnread: hasUnread, left: limit,
-		leaves: map[leaf]*changes.Value{}}
+		leaves: map[leaf]*statediff.Value{}}
 }
 
 // fieldOf returns the field under which dump writes an attribute.
-func (r *stateReader) fieldOf(a Attribute) changes.Field {
+func (r *stateReader) fieldOf(a Attribute) statediff.Field {
 	for _, f := range r.item.Files {
 		if a.Name == f.Field || a.Name == annotation(archetypesField+f.Field) {
-			return changes.Field{Name: f.Field, Extension: f.Extension()}
+			return statediff.Field{Name: f.Field, Extension: f.Extension()}
 		}
 	}
 	if _, isString := a.Size(); isString {
-		return changes.Field{Name: a.Name}
+		return statediff.Field{Name: a.Name}
 	}
-	return changes.Field{}
+	return statediff.Field{}
 }
 
 // addOwnFile adds the content of an item that is a file itself, such as a File of Zope, and returns its field.
@@ -156,9 +156,10 @@ func (r *stateReader) addOwnFile() (field string, ok bool) {
 		return "", false
 	}
 
-	value := changes.Seal(r.copier(Attribute{}, 0).file(f))
+	value := statediff.Seal(r.copier(Attribute{}, 0).file(f))
 	r.state.Attributes = append(r.state.Attributes,
-		changes.Attribute{Name: f.Field, Value: value, Field: changes.Field{Name: f.Field, Extension: f.Extension()}})
+		statediff.Attribute{Name: f.Field, Value: value,
+			Field: statediff.Field{Name: f.Field, Extension: f.Extension()}})
 	return f.Field, true
 }
 
@@ -194,8 +195,8 @@ func (r *stateReader) addHolder(holder Attribute, digest uint64) {
 	}
 
 	if err != nil {
-		r.state.Attributes = append(r.state.Attributes, changes.Attribute{Name: annotations,
-			Value: changes.Seal(changes.Value{Shape: changes.Unread, Err: err, Content: digest})})
+		r.state.Attributes = append(r.state.Attributes, statediff.Attribute{Name: annotations,
+			Value: statediff.Seal(statediff.Value{Shape: statediff.Unread, Err: err, Content: digest})})
 		return
 	}
 	for _, a := range further {

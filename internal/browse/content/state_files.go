@@ -6,13 +6,13 @@ import (
 	"strconv"
 	"strings"
 
-	"zodbrepl/internal/browse/changes"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/statediff"
 	"zodbrepl/internal/text/units"
 )
 
 // known copies a rich text or a file. isState: the value is the whole state of its record.
-func (c *copier) known(x graph.Value, isState bool) (v changes.Value, ok bool) {
+func (c *copier) known(x graph.Value, isState bool) (v statediff.Value, ok bool) {
 	if _, isRichText := x.Item("_raw_holder"); isRichText {
 		return c.richText(x), true
 	}
@@ -31,12 +31,12 @@ func (c *copier) known(x graph.Value, isState bool) (v changes.Value, ok bool) {
 }
 
 // richText makes the text of a RichTextValue its main entry.
-func (c *copier) richText(x graph.Value) changes.Value {
-	v := changes.Value{Shape: changes.Mapping, Entries: c.items(x, x.Items())}
+func (c *copier) richText(x graph.Value) statediff.Value {
+	v := statediff.Value{Shape: statediff.Mapping, Entries: c.items(x, x.Items())}
 	for i, e := range v.Entries {
 		if e.ID == "_raw_holder" && len(e.Value.Entries) == 1 {
 			v.Entries = slices.Delete(v.Entries, i, i+1)
-			v.Entries = slices.Insert(v.Entries, 0, changes.Entry{ID: e.ID, Value: e.Value.Entries[0].Value})
+			v.Entries = slices.Insert(v.Entries, 0, statediff.Entry{ID: e.ID, Value: e.Value.Entries[0].Value})
 			break
 		}
 	}
@@ -51,8 +51,8 @@ func (f File) isText() bool {
 
 // file describes a file. A blob or a chain of chunks is not read: the transaction that wrote it stands for its
 // content.
-func (c *copier) file(f File) changes.Value {
-	v := changes.Value{Shape: changes.File, Exact: fmt.Sprint(f.Size), Content: digestOf(f.data)}
+func (c *copier) file(f File) statediff.Value {
+	v := statediff.Value{Shape: statediff.File, Exact: fmt.Sprint(f.Size), Content: digestOf(f.data)}
 	if _, isString := f.data.Size(); isString {
 		v.Exact = fmt.Sprint(v.Content)
 	} else if f.IsBlob() {

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse/changes"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/statediff"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/internal/zodb/pickle"
 )
@@ -27,7 +27,7 @@ type copier struct {
 	hasUnread bool  // an object that may be a part cannot be read
 	left      int   // bytes; negative: the value is too large, and the copy is useless
 	open      []any // the oids and the objects that contain the current value
-	leaves    map[leaf]*changes.Value
+	leaves    map[leaf]*statediff.Value
 	levels    int
 }
 
@@ -37,13 +37,13 @@ func digestOf(x graph.Value) uint64 {
 	return d.Digest(x)
 }
 
-func (c *copier) value(x graph.Value) *changes.Value {
+func (c *copier) value(x graph.Value) *statediff.Value {
 	c.left -= valueSize
 	if c.levels == maxLevels {
 		c.left = -1
 	}
 	if c.left < 0 {
-		return changes.Seal(changes.Value{})
+		return statediff.Seal(statediff.Value{})
 	}
 
 	c.levels++
@@ -54,44 +54,44 @@ func (c *copier) value(x graph.Value) *changes.Value {
 
 // leaf is a value without entries.
 type leaf struct {
-	shape       changes.Shape
+	shape       statediff.Shape
 	class, text string
 	content     uint64
 }
 
 // seal keeps one copy of equal leaves. Most values in a large attribute repeat, such as None and "".
-func (c *copier) seal(v changes.Value) *changes.Value {
+func (c *copier) seal(v statediff.Value) *statediff.Value {
 	if v.Entries != nil || v.OID != 0 || v.Err != nil {
-		return changes.Seal(v)
+		return statediff.Seal(v)
 	}
 
 	key := leaf{v.Shape, v.Class, v.Text, v.Content}
 	if c.leaves[key] == nil {
-		c.leaves[key] = changes.Seal(v)
+		c.leaves[key] = statediff.Seal(v)
 	} else {
 		c.left += valueSize - repeatedSize
 	}
 	return c.leaves[key]
 }
 
-func (c *copier) unsealed(x graph.Value) changes.Value {
+func (c *copier) unsealed(x graph.Value) statediff.Value {
 	switch v := x.V.(type) {
 	case string, *pickle.Long:
 		return c.text(x)
 	case pickle.Persistent:
 		return c.reference(x)
 	case pickle.Tuple:
-		return changes.Value{Shape: changes.List, Class: "tuple", Entries: c.elements(x, v)}
+		return statediff.Value{Shape: statediff.List, Class: "tuple", Entries: c.elements(x, v)}
 	case *pickle.Object:
 		if slices.Contains(c.open, any(v)) {
-			return changes.Value{Text: "..."}
+			return statediff.Value{Text: "..."}
 		}
 		defer c.enter(v)()
 		return c.object(x, v)
 	case float64:
-		return changes.Value{Text: Format(x, nil), Exact: strconv.FormatFloat(v, 'e', -1, 64), Content: digestOf(x)}
+		return statediff.Value{Text: Format(x, nil), Exact: strconv.FormatFloat(v, 'e', -1, 64), Content: digestOf(x)}
 	}
-	return changes.Value{Text: Format(x, nil), Content: digestOf(x)}
+	return statediff.Value{Text: Format(x, nil), Content: digestOf(x)}
 }
 
 func (c *copier) enter(container any) (leave func()) {
@@ -99,9 +99,9 @@ func (c *copier) enter(container any) (leave func()) {
 	return func() { c.open = c.open[:len(c.open)-1] }
 }
 
-func unread(err error) changes.Value { return changes.Value{Shape: changes.Unread, Err: err} }
+func unread(err error) statediff.Value { return statediff.Value{Shape: statediff.Unread, Err: err} }
 
-func (c *copier) text(x graph.Value) changes.Value {
+func (c *copier) text(x graph.Value) statediff.Value {
 	size, _ := x.Size()
 	if size > maxText {
 		v := unread(fmt.Errorf("too large to compare: a text has %s, and the limit is %d MiB", units.Bytes(size),
@@ -117,12 +117,12 @@ func (c *copier) text(x graph.Value) changes.Value {
 	}
 	text := graph.Text(stored.String())
 	c.left -= len(text)
-	return changes.Value{Shape: changes.String, Text: text, Content: uint64(size)} // the size shows the encoding
+	return statediff.Value{Shape: statediff.String, Text: text, Content: uint64(size)} // the size shows the encoding
 }
 
-func (c *copier) reference(x graph.Value) changes.Value {
+func (c *copier) reference(x graph.Value) statediff.Value {
 	oid, isStrong := x.Strong()
-	link := changes.Value{Shape: changes.Reference, Text: Format(x, nil), OID: oid}
+	link := statediff.Value{Shape: statediff.Reference, Text: Format(x, nil), OID: oid}
 	if !isStrong || oid == c.item.Record().OID || slices.Contains(c.open, any(oid)) {
 		return link
 	}
@@ -149,21 +149,21 @@ func (c *copier) reference(x graph.Value) changes.Value {
 }
 
 // record copies the state of a part.
-func (c *copier) record(x graph.Value) changes.Value {
+func (c *copier) record(x graph.Value) statediff.Value {
 	if v, ok := c.known(x, true); ok {
 		return v
 	}
 
 	switch {
 	case strings.HasPrefix(x.Class(), "BTrees.") && strings.HasSuffix(x.Class(), "Set"):
-		return changes.Value{Shape: changes.List, Entries: c.setKeys(x, nil)}
+		return statediff.Value{Shape: statediff.List, Entries: c.setKeys(x, nil)}
 	case x.IsBTree():
 		return c.tree(x)
 	}
 
 	v := c.unsealed(x)
-	if v.Shape != changes.Mapping || v.Class != "dict" {
-		return changes.Value{Shape: changes.Mapping, Entries: []changes.Entry{{Value: changes.Seal(v)}}}
+	if v.Shape != statediff.Mapping || v.Class != "dict" {
+		return statediff.Value{Shape: statediff.Mapping, Entries: []statediff.Entry{{Value: statediff.Seal(v)}}}
 	}
 	if len(v.Entries) != 1 || v.Entries[0].ID != "data" && v.Entries[0].ID != "_container" {
 		return v
@@ -176,8 +176,8 @@ func (c *copier) record(x graph.Value) changes.Value {
 	return v
 }
 
-func (c *copier) tree(x graph.Value) changes.Value {
-	v := changes.Value{Shape: changes.Mapping}
+func (c *copier) tree(x graph.Value) statediff.Value {
+	v := statediff.Value{Shape: statediff.Mapping}
 	err := c.item.walk.Entries(x, nil, func(key any, value graph.Value) bool {
 		v.Entries = append(v.Entries, c.entry(value.Part(key), value))
 		return c.left >= 0
@@ -189,7 +189,7 @@ func (c *copier) tree(x graph.Value) changes.Value {
 }
 
 // setKeys appends the keys of a set of BTrees. Its states are those of a BTree, without the values.
-func (c *copier) setKeys(x graph.Value, keys []changes.Entry) []changes.Entry {
+func (c *copier) setKeys(x graph.Value, keys []statediff.Entry) []statediff.Entry {
 	state, _ := x.V.(pickle.Tuple)
 	if len(state) == 0 {
 		return keys
@@ -208,7 +208,7 @@ func (c *copier) setKeys(x graph.Value, keys []changes.Entry) []changes.Entry {
 
 		child, err := c.item.walk.Object(oid)
 		if err != nil {
-			return append(keys, changes.Entry{Value: changes.Seal(unread(err))})
+			return append(keys, statediff.Entry{Value: statediff.Seal(unread(err))})
 		}
 		c.left -= valueSize // it ends a cycle in a damaged set
 		keys = c.setKeys(child, keys)
@@ -223,9 +223,9 @@ func short(name string) string {
 	return fmt.Sprintf("%.*s", maxName, graph.Text(name))
 }
 
-func (c *copier) object(x graph.Value, o *pickle.Object) changes.Value {
+func (c *copier) object(x graph.Value, o *pickle.Object) statediff.Value {
 	if text, _ := timeOf(o); text != "" {
-		return changes.Value{Text: Format(x, nil), Exact: exactTime(x, o), Content: digestOf(x)}
+		return statediff.Value{Text: Format(x, nil), Exact: exactTime(x, o), Content: digestOf(x)}
 	}
 	if o.Dropped > 0 {
 		v := unread(fmt.Errorf("too large to compare: a list has %d elements", len(o.Elements)+o.Dropped))
@@ -242,15 +242,15 @@ func (c *copier) object(x graph.Value, o *pickle.Object) changes.Value {
 }
 
 // composed copies the arguments, elements, items and state of an object. Most objects have only one of these.
-func (c *copier) composed(x graph.Value, o *pickle.Object) changes.Value {
+func (c *copier) composed(x graph.Value, o *pickle.Object) statediff.Value {
 	isList := o.Class == "list" || o.Class == "set" || len(o.Args)+len(o.Elements) > 0
 	if isList && o.Items == nil && o.State == nil {
-		return changes.Value{Shape: changes.List, Entries: c.elements(x, slices.Concat(o.Args, o.Elements))}
+		return statediff.Value{Shape: statediff.List, Entries: c.elements(x, slices.Concat(o.Args, o.Elements))}
 	}
 
-	v := changes.Value{Shape: changes.Mapping, Entries: c.items(x, o.Items)}
+	v := statediff.Value{Shape: statediff.Mapping, Entries: c.items(x, o.Items)}
 	add := func(name string, value any) {
-		e := changes.Entry{Key: name, ID: changes.NoString + name, Value: c.value(x.Part(value))}
+		e := statediff.Entry{Key: name, ID: statediff.NoString + name, Value: c.value(x.Part(value))}
 		v.Entries = append(v.Entries, e)
 	}
 	if len(o.Args) > 0 {
@@ -285,30 +285,30 @@ func exactTime(x graph.Value, o *pickle.Object) string {
 	return fmt.Sprintf("%s and %d microseconds", Format(x, nil), int(b[7])<<16|int(b[8])<<8|int(b[9]))
 }
 
-func (c *copier) elements(in graph.Value, values []any) (all []changes.Entry) {
+func (c *copier) elements(in graph.Value, values []any) (all []statediff.Entry) {
 	for i := 0; i < len(values) && c.left >= 0; i++ {
-		all = append(all, changes.Entry{Value: c.value(in.Part(values[i]))})
+		all = append(all, statediff.Entry{Value: c.value(in.Part(values[i]))})
 	}
 	return all
 }
 
-func (c *copier) items(in graph.Value, keysAndValues []any) (all []changes.Entry) {
+func (c *copier) items(in graph.Value, keysAndValues []any) (all []statediff.Entry) {
 	for i := 0; i+1 < len(keysAndValues) && c.left >= 0; i += 2 {
 		all = append(all, c.entry(in.Part(keysAndValues[i]), in.Part(keysAndValues[i+1])))
 	}
 	return all
 }
 
-func (c *copier) entry(key, value graph.Value) changes.Entry {
+func (c *copier) entry(key, value graph.Value) statediff.Entry {
 	id, isString := key.V.(string)
 	name := short(id)
 	if !isString {
-		id = fmt.Sprint(changes.NoString, digestOf(key))
+		id = fmt.Sprint(statediff.NoString, digestOf(key))
 	}
 	if name == "" {
 		name = short(Format(key, nil))
 	}
 
 	c.left -= len(id)
-	return changes.Entry{Key: name, ID: id, Value: c.value(value)}
+	return statediff.Entry{Key: name, ID: id, Value: c.value(value)}
 }

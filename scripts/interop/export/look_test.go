@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/diskusage"
 )
 
 // ask returns the result of a command.
@@ -36,7 +36,7 @@ func spaceOf(t *testing.T, home string) int64 {
 
 // requirePackAsForetold requires that du knows the size before a pack, and within some bytes that after it.
 func requirePackAsForetold(t *testing.T, home string, within float64, pack func()) {
-	u := ask[browse.Usage](t, "du", "-f", home+"/Data.fs")
+	u := ask[diskusage.Result](t, "du", "-f", home+"/Data.fs")
 	require.Equal(t, spaceOf(t, home), u.Total.Size)
 	require.Positive(t, min(u.Total.Old, u.Total.Garbage, u.Total.Blobs))
 	pack()
@@ -55,7 +55,8 @@ func TestSpaceAndCutReferencesAreAsZODBFindsThem(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal(site("make"), &analyzed))
 	counts, sizes := map[string]int64{}, map[string]int64{}
-	for _, g := range ask[browse.Usage](t, "du", "-f", home+"/Data.fs", "--by", "class", "--at", analyzed.TID).Groups {
+	byClass := ask[diskusage.Result](t, "du", "-f", home+"/Data.fs", "--by", "class", "--at", analyzed.TID)
+	for _, g := range byClass.Groups {
 		if g.Records > 0 {
 			counts[g.Name], sizes[g.Name] = g.Records, g.Data
 		}

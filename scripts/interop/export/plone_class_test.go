@@ -35,7 +35,7 @@ var zodbverifyError = regexp.MustCompile(`(?m)^(\w+Error: .*: \d+)\n(0x.*)$`)
 
 // findAsZodbverifyReports searches for the one error that zodbverify has without the add-on, pasted as it is. It
 // requires that both have the same records.
-func findAsZodbverifyReports(t *testing.T, data string) browse.ClassUses {
+func findAsZodbverifyReports(t *testing.T, data string) classes.Uses {
 	t.Helper()
 	errors := zodbverifyError.FindAllStringSubmatch(runPloneWith(t, "zodbverify", "-m", "zodbverify", "-f", data), -1)
 	require.Len(t, errors, 1)
@@ -46,7 +46,7 @@ func findAsZodbverifyReports(t *testing.T, data string) browse.ClassUses {
 		reported = append(reported, oid)
 	}
 
-	uses := ask[browse.ClassUses](t, "find", "--class", errors[0][1], "-f", data)
+	uses := ask[classes.Uses](t, "find", "--class", errors[0][1], "-f", data)
 	var listed []filestorage.OID
 	for _, row := range uses.Rows {
 		listed = append(listed, row.OID)
@@ -58,7 +58,7 @@ func findAsZodbverifyReports(t *testing.T, data string) browse.ClassUses {
 }
 
 // classRows returns the rows as text, without what differs between runs: oids, intids and the ids of histories.
-func classRows(uses browse.ClassUses) (rows []string) {
+func classRows(uses classes.Uses) (rows []string) {
 	number := regexp.MustCompile(`\d{4,}`)
 	for _, r := range uses.Rows {
 		row := fmt.Sprint(r.Use, " ", r.NamedAs, " ", r.Path, " ", number.ReplaceAllString(r.Attribute, "N"))
@@ -78,7 +78,7 @@ func TestTheUsesOfARemovedAddOnAreThoseThatZodbverifyReports(t *testing.T) {
 	home := t.TempDir()
 	data := home + "/Data.fs"
 	built.CopyPloneSite(t, root, home)
-	require.Zero(t, ask[browse.ClassUses](t, "find", "--class", "collective.easyform", "-f", data).Total)
+	require.Zero(t, ask[classes.Uses](t, "find", "--class", "collective.easyform", "-f", data).Total)
 
 	runPloneWith(t, "easyform", "plone_addon.py", "use", home)
 	used := findAsZodbverifyReports(t, data)
@@ -109,7 +109,7 @@ func TestTheUsesOfARemovedAddOnAreThoseThatZodbverifyReports(t *testing.T) {
 	cleaned := findAsZodbverifyReports(t, data).Total
 	require.Equal(t, classes.Count{Records: cleaned.Garbage + 1, Versions: 1, Garbage: cleaned.Garbage}, cleaned)
 	require.Greater(t, cleaned.Garbage, used.Total.Garbage)
-	then := ask[browse.ClassUses](t, "find", "--class", "collective.easyform.", "--at", used.LastTID, "-f", data)
+	then := ask[classes.Uses](t, "find", "--class", "collective.easyform.", "--at", used.LastTID, "-f", data)
 	assert.Equal(t, used.Rows, then.Rows)
 
 	runPloneWith(t, "easyform", "plone_addon.py", "pack", home)

@@ -14,7 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/changes"
+	"zodbrepl/internal/browse/itemhistory"
+	"zodbrepl/internal/browse/statediff"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/scripts/interop/built"
 )
@@ -94,11 +95,11 @@ func TestEachChangedAttributeOfPloneHasADifference(t *testing.T) {
 		"_records[_values][plone.use_uuid_as_userid]: False -> True")
 
 	for _, item := range answersOf(t, site) {
-		for _, r := range ask[browse.Object](t, "show", item.Path, "--diff", data).Revisions {
+		for _, r := range ask[itemhistory.Result](t, "show", item.Path, "--diff", data).Revisions {
 			require.Empty(t, r.Diff.Note, item.Path)
 			shown := []string{"__annotations__", "blocks_layout"} // the annotations and the blocks show their changes
 			for _, d := range r.Diff.Differences {
-				assert.NotEqual(t, changes.Unknown, d.Kind, "%s %s", item.Path, d.Name())
+				assert.NotEqual(t, statediff.Unknown, d.Kind, "%s %s", item.Path, d.Name())
 				shown = append(shown, d.Attribute)
 			}
 			assert.Subset(t, shown, r.Changed, item.Path)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/scripts/interop/built"
 )
@@ -33,7 +34,7 @@ func TestFindListsTheItemsThatPloneHas(t *testing.T) {
 			}
 		}
 
-		found := ask[browse.Matches](t, "find", text, "/Volto", data)
+		found := ask[inventory.Matches](t, "find", text, "/Volto", data)
 		for _, m := range found.Items {
 			if !m.IsDeleted && strings.HasPrefix(m.Path, "/Volto/section-") {
 				editor := found.Logins.Replace(m.LastChange.User)
@@ -45,7 +46,7 @@ func TestFindListsTheItemsThatPloneHas(t *testing.T) {
 	}
 
 	// The command of a file writes the bytes that Plone has, and that of the deleted one works too.
-	reports := ask[browse.Matches](t, "find", "report-4", "/Volto", data).Items
+	reports := ask[inventory.Matches](t, "find", "report-4", "/Volto", data).Items
 	deleted := reports[len(reports)-1]
 	require.Equal(t, "/Volto/section-2/report-4.pdf", deleted.Path)
 	require.True(t, deleted.IsDeleted)
@@ -64,7 +65,7 @@ func TestFindListsTheItemsThatPloneHas(t *testing.T) {
 	attributes := ask[browse.Object](t, "show", page, data).Attributes
 	i := slices.IndexFunc(attributes, func(a browse.Attribute) bool { return a.Name == "_plone.uuid" })
 	link := "https://example.com/resolveuid/" + strings.Trim(attributes[i].Value, `"`)
-	byLink := ask[browse.Matches](t, "find", link, data).Items
+	byLink := ask[inventory.Matches](t, "find", link, data).Items
 	require.Len(t, byLink, 1)
 	assert.Equal(t, page, byLink[0].Path)
 }

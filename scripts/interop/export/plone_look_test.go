@@ -17,6 +17,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/diskusage"
+	"zodbrepl/internal/browse/dump"
+	"zodbrepl/internal/browse/inventory"
+	"zodbrepl/internal/browse/itemhistory"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/scripts/interop/built"
 )
@@ -63,7 +67,7 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 	for _, item := range items {
 		assert.Regexp(t, `(?s)<a [^>]*`+regexp.QuoteMeta(item.Path)+`[^>]*>\s*`+item.Title, listing)
 	}
-	dumped := ask[browse.Dumped](t, "dump", "/Plone", "-o", home+"/out", then, config)
+	dumped := ask[dump.Result](t, "dump", "/Plone", "-o", home+"/out", then, config)
 	files := filesOf(t, home+"/out")
 	require.Len(t, files, int(dumped.Verified))
 	for name, want := range served {
@@ -83,14 +87,14 @@ func TestPloneIsLookedIntoAsItServesItself(t *testing.T) {
 		run(t, binary, "dump", "/Plone/news/year-3/n.bin", "-o", "-", config))
 	assert.Contains(t, ask[browse.Object](t, "show", page, config).Attributes,
 		browse.Attribute{Name: "_plone.uuid", Value: strconv.Quote(uid)})
-	revisions := ask[browse.Object](t, "show", page, "--history", config).Revisions
+	revisions := ask[itemhistory.Result](t, "show", page, "--history", config).Revisions
 	require.Len(t, revisions, 2)
 	assert.Subset(t, revisions[0].Changed, []string{"text", "title"})
 	assert.Equal(t, []string{"admin", browse.Created}, []string{revisions[0].User, revisions[1].Kind})
-	assert.Equal(t, "/Plone/types/large.bin", ask[browse.Usage](t, "du", "/Plone", config).Groups[1].Name)
+	assert.Equal(t, "/Plone/types/large.bin", ask[diskusage.Result](t, "du", "/Plone", config).Groups[1].Name)
 
 	// The subsite comes back by the command that is listed for it.
-	removed := ask[browse.Listing](t, "ls", "/Plone", "--deleted", config).Removed
+	removed := ask[inventory.Removals](t, "ls", "/Plone", "--deleted", config).Removed
 	require.Len(t, removed, 2)
 	require.Equal(t, []string{"/Plone/subsite", "admin"}, []string{removed[0].Path, removed[0].By.User})
 	steps := run(t, "sh", "-c", `cd "$1" && "$0"`+strings.TrimPrefix(removed[0].Command, "zodbrepl")+

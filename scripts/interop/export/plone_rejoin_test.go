@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/scripts/interop/built"
 )
@@ -45,7 +45,7 @@ func TestTheEditorsOfPloneGetTheirWorkBackAfterAFailover(t *testing.T) {
 	run(t, binary, "backup", b)
 
 	report := ask[struct {
-		Lost browse.Work `json:"lost_work"`
+		Lost period.Work `json:"lost_work"`
 	}](t, "rejoin", a)
 	var named, commands []string
 	for _, it := range report.Lost.Items {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/scripts/interop/built"
 )
@@ -45,7 +46,7 @@ func TestTheChangesOfPloneAreListedAcrossItsPacks(t *testing.T) {
 		"form.buttons.save=Save")
 
 	list := func(args ...any) (named, commands []string) {
-		l := ask[browse.Listing](t, append([]any{"ls", since, config}, args...)...)
+		l := ask[period.Listing](t, append([]any{"ls", since, config}, args...)...)
 		require.Empty(t, l.Problems)
 		for _, it := range l.Changed {
 			named = append(named, fmt.Sprint(it.Kind, " ", it.Path, " ", it.Title, " ", it.Users, it.FormerPath))

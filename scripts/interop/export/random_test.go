@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/internal/testing/testkit"
 )
 
@@ -42,7 +42,7 @@ func compareWithZODB(t *testing.T, python, kind string) {
 	outermost := slices.DeleteFunc(slices.Clone(all), func(e expected) bool { return !e.Outermost })
 	require.NotEmpty(t, outermost)
 	var listed []string
-	for _, r := range ask[browse.Listing](t, "ls", "--deleted", "-r", repo, "--scratch", dir).Removed {
+	for _, r := range ask[inventory.Removals](t, "ls", "--deleted", "-r", repo, "--scratch", dir).Removed {
 		listed = append(listed, fmt.Sprint(r.Path, r.OID.String(), r.By.TID.String()))
 		require.NotZero(t, r.By.TID, r.Path)
 		require.False(t, r.IsMoved, r.Path)

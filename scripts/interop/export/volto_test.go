@@ -21,7 +21,11 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse"
 	"zodbrepl/internal/browse/content"
+	"zodbrepl/internal/browse/diskusage"
+	"zodbrepl/internal/browse/dump"
 	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/inventory"
+	"zodbrepl/internal/browse/itemhistory"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/scripts/interop/built"
 )
@@ -46,7 +50,7 @@ func TestTheAnswersAreThoseOfPlone(t *testing.T) {
 	site := built.PloneSite(t, root)
 	for _, home := range []string{site, site + "/packed"} {
 		data, out := "--data="+home+"/Data.fs", t.TempDir()
-		dumped := ask[browse.Dumped](t, "dump", "/Volto", "-o", out, data)
+		dumped := ask[dump.Result](t, "dump", "/Volto", "-o", out, data)
 		require.Empty(t, dumped.Warnings)
 		files := filesOf(t, out)
 
@@ -66,13 +70,13 @@ func TestTheAnswersAreThoseOfPlone(t *testing.T) {
 			}
 			assert.ElementsMatch(t, want.Members, members, want.Path)
 		}
-		assert.Equal(t, spaceOf(t, home), ask[browse.Usage](t, "du", data).Total.Size)
+		assert.Equal(t, spaceOf(t, home), ask[diskusage.Result](t, "du", data).Total.Size)
 	}
 
 	data := "--data=" + site + "/Data.fs"
-	users := ask[browse.Object](t, "show", "/Volto/acl_users/source_users", "--history", data)
+	users := ask[itemhistory.Result](t, "show", "/Volto/acl_users/source_users", "--history", data)
 	assert.Equal(t, "Volto reviewer", users.Logins.Replace(users.Revisions[0].User), "who has removed a user")
-	removed := ask[browse.Listing](t, "ls", "/Volto", "--deleted", data).Removed
+	removed := ask[inventory.Removals](t, "ls", "/Volto", "--deleted", data).Removed
 	require.Len(t, removed, 1)
 	assert.Equal(t, "/Volto/section-2/report-4.pdf", removed[0].Path)
 
@@ -131,9 +135,9 @@ func TestNoContainerOfPloneHasAnUnknownLayout(t *testing.T) {
 	testkit.Long(t, "it needs Plone")
 	t.Parallel()
 	data, out := "--data="+built.PloneSite(t, root)+"/Data.fs", t.TempDir()
-	assert.Empty(t, ask[browse.Dumped](t, "dump", "/", "-o", out+"/all", data).Warnings)
-	assert.Empty(t, ask[browse.Usage](t, "du", "--top=10000", data).Warnings)
-	assert.Empty(t, ask[browse.Listing](t, "ls", "/", "--deleted", data).Warnings)
+	assert.Empty(t, ask[dump.Result](t, "dump", "/", "-o", out+"/all", data).Warnings)
+	assert.Empty(t, ask[diskusage.Result](t, "du", "--top=10000", data).Warnings)
+	assert.Empty(t, ask[inventory.Removals](t, "ls", "/", "--deleted", data).Warnings)
 	for name, file := range filesOf(t, out) {
 		assert.NotEmpty(t, file, name)
 	}
@@ -154,7 +158,7 @@ func TestAPageOfVoltoWithItemsInItIsDumpedAsAFileOfHTML(t *testing.T) {
 	require.NotEmpty(t, section.Members)
 	require.NotEmpty(t, section.Paragraphs)
 
-	dumped := ask[browse.Dumped](t, "dump", section.Path, "-o", out+"/page.html", "--data="+site+"/Data.fs")
+	dumped := ask[dump.Result](t, "dump", section.Path, "-o", out+"/page.html", "--data="+site+"/Data.fs")
 	assert.Contains(t, fmt.Sprint(dumped.Warnings), "it also has items in it")
 	text := html.UnescapeString(string(filesOf(t, out)["page.html"]))
 	for _, paragraph := range section.Paragraphs {
@@ -171,7 +175,7 @@ func TestTheJSONOfAPageGoesBackIntoVolto(t *testing.T) {
 	built.CopyPloneSite(t, root, home)
 	run(t, python, "plone_site.py", "facts", home)
 	data := "--data=" + home + "/Data.fs"
-	revisions := ask[browse.Object](t, "show", page, "--history", data).Revisions
+	revisions := ask[itemhistory.Result](t, "show", page, "--history", data).Revisions
 	created := "--at=" + revisions[len(revisions)-1].TID.String()
 	first := ask[browse.Object](t, "show", page, created, data).Paragraphs
 	require.NotEqual(t, first, ask[browse.Object](t, "show", page, data).Paragraphs)

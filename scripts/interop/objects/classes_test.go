@@ -47,7 +47,7 @@ func agreeOnClasses(t *testing.T, dir, interpreter string) {
 func requireUses(t *testing.T, data string, name classes.Name, want map[string][]string) {
 	t.Helper()
 	source := timeline.Source{Data: data, Log: slog.New(slog.DiscardHandler), Tell: func(string) {}}
-	uses, err := browse.FindClass(t.Context(), browse.Request{Source: source}, name)
+	uses, err := classes.Find(t.Context(), browse.Request{Source: source}, name)
 	require.NoError(t, err)
 	require.NoError(t, uses.Err())
 

@@ -6,7 +6,8 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/changes"
+	"zodbrepl/internal/browse/itemhistory"
+	"zodbrepl/internal/browse/statediff"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/worddiff"
@@ -14,7 +15,7 @@ import (
 
 // PrintDiffs prints revisions with their differences. It escapes all foreign text, so out may be a terminal itself.
 // Only a revision begins in the first column, and only a difference in the third.
-func PrintDiffs(out io.Writer, revisions []browse.Revision, users Users) error {
+func PrintDiffs(out io.Writer, revisions []itemhistory.Revision, users Users) error {
 	p := diffPrinter{screen: ui.ScreenOf(out)}
 	for _, r := range revisions {
 		p.revision(r, users)
@@ -28,7 +29,7 @@ type diffPrinter struct {
 	screen ui.Screen
 }
 
-func (p *diffPrinter) revision(r browse.Revision, users Users) {
+func (p *diffPrinter) revision(r itemhistory.Revision, users Users) {
 	title := users.Change(r.Change) + " (transaction " + r.TID.String() + ")"
 	if r.Kind == browse.Created {
 		title += ": created"
@@ -53,7 +54,7 @@ func (p *diffPrinter) revision(r browse.Revision, users Users) {
 	}
 	if r.Diff.Omitted > 0 {
 		plain.Fprintf(p, "  %s left out: a revision gets at most %d KiB\n",
-			fault.Count(r.Diff.Omitted, "further changed attribute"), changes.MaxSize>>10)
+			fault.Count(r.Diff.Omitted, "further changed attribute"), statediff.MaxSize>>10)
 	}
 	p.WriteString("\n")
 }
@@ -61,7 +62,7 @@ func (p *diffPrinter) revision(r browse.Revision, users Users) {
 // lineWidth is the size up to which an old and a new value share a line, in bytes.
 const lineWidth = 120
 
-func (p *diffPrinter) difference(d changes.Difference) {
+func (p *diffPrinter) difference(d statediff.Difference) {
 	plain.Fprintf(p, "  %s:", d.Name())
 	old := p.screen.Paint(ui.Red, plain.Line(d.Old))
 	current := p.screen.Paint(ui.Green, plain.Line(d.New))
@@ -70,17 +71,17 @@ func (p *diffPrinter) difference(d changes.Difference) {
 	switch {
 	case d.Segments != nil:
 		p.WriteString("\n    " + p.words(d.Segments))
-	case d.Kind == changes.Changed && hasValue && len(d.Name()+d.Old+d.New) <= lineWidth:
+	case d.Kind == statediff.Changed && hasValue && len(d.Name()+d.Old+d.New) <= lineWidth:
 		p.WriteString(" " + old + " -> " + current)
-	case d.Kind == changes.Changed && hasValue:
+	case d.Kind == statediff.Changed && hasValue:
 		p.WriteString("\n    old: " + old + "\n    new: " + current)
 	case hasValue:
 		p.WriteString(" " + d.Kind + " " + old + current)
-	case d.Kind == changes.Rewritten:
+	case d.Kind == statediff.Rewritten:
 		p.WriteString(" stored again with the same value")
-	case d.Kind == changes.Unknown:
+	case d.Kind == statediff.Unknown:
 		p.WriteString(" not compared")
-	case d.Kind != changes.Omitted:
+	case d.Kind != statediff.Omitted:
 		p.WriteString(" " + d.Kind)
 	}
 

@@ -1,0 +1,7 @@
+package browse
+
+// Variables that tests change.
+var (
+	ExpansionLimit = &maxExpanded
+	SkipsOverlaps  = &skipsOverlaps
+)

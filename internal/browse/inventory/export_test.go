@@ -1,0 +1,4 @@
+package inventory
+
+// MaxMatches is a variable that tests change.
+var MaxMatches = &maxMatches

@@ -1,0 +1,191 @@
+package inventory
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"zodbrepl/filestorage"
+	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/graph"
+	"zodbrepl/internal/browse/timeline"
+)
+
+// removalWalk determines which items a history has lost below the object of a request. It reads the earlier chains
+// until it has a history without a pack, back to Since.
+type removalWalk struct {
+	*browse.Search
+	listener removalListener
+	// knownSince is the transaction before which no removal is known; 0: all that were asked for are.
+	knownSince filestorage.TID
+	known      knownItems
+	tops       []knownTop
+	isZope     bool
+	round      int // the number of the file that is being read, from 1 on
+	walkedFile
+}
+
+// walkedFile is what a removalWalk keeps only while it reads a file.
+type walkedFile struct {
+	file    *timeline.File
+	mayGoOn bool // an earlier file may follow
+	visits  int64
+	// visited has for each item twice the end of the last view in which it was searched, plus 1 if it is new.
+	visited filestorage.Index
+	// listed has for members the position of the last transaction of those in parsed that has written their entry.
+	listed, parsed filestorage.Index
+	// items is the Map of the file; nil: it has none. isEventful is true for an object of it that has changed, or is
+	// not known, and for all on which that hangs.
+	items      *graph.Map
+	isEventful []bool
+}
+
+// removalListener makes an answer of what a removalWalk sees.
+type removalListener interface {
+	// watch may add to the options of the first file's Map. found is nil if that file does not have the object.
+	watch(o *graph.MapOptions, found *graph.Found)
+	// see gets each item that is lost, in any order, and some others. It may get an item in several states.
+	see(context.Context, sighting)
+	// endFile follows the last sighting in a file, also after an error. It returns false to end the search.
+	endFile(context.Context) (more bool, err error)
+}
+
+func newRemovalWalk(r browse.Request, a *browse.Answer, listener removalListener) *removalWalk {
+	w := &removalWalk{Search: browse.NewSearch(r, a), listener: listener}
+	w.GoesOn = true
+	return w
+}
+
+func (w *removalWalk) run(ctx context.Context) error {
+	return w.EachFile(ctx, func(f *timeline.File, found *graph.Found) (more bool, err error) {
+		return w.useFile(ctx, f, found)
+	})
+}
+
+// end returns knownSince, and notes in the answer why the search has ended there.
+func (w *removalWalk) end(ctx context.Context) filestorage.TID {
+	if w.knownSince != 0 && ctx.Err() == nil {
+		w.Answer.Warn("removals before %s are not known: %s", browse.TIDText(w.knownSince), w.WhyNoEarlier(ctx))
+	}
+	return w.knownSince
+}
+
+func (w *removalWalk) useFile(ctx context.Context, f *timeline.File, found *graph.Found) (more bool, err error) {
+	packedTo, err := f.PackedTo(ctx, w.Since)
+	if err != nil {
+		return false, err
+	}
+	// Another copy may have a later state, or one that a failover has abandoned. Its items were not removed.
+	isOfOtherCopy := fmt.Sprint(f.Repository) != fmt.Sprint(w.Repository)
+	if isOfOtherCopy && w.IsFound() && found == nil && packedTo >= w.knownSince {
+		return true, nil
+	}
+
+	w.round++
+	w.file = f
+	w.mayGoOn = (packedTo != 0 || !w.IsFound()) && (w.Repository != nil || w.Others != nil)
+	defer func() { w.walkedFile = walkedFile{} }() // its index and its Map take most of the memory
+
+	unread := w.read(ctx, found)
+	more, err = w.listener.endFile(ctx)
+	if err = cmp.Or(unread, err, ctx.Err()); err != nil {
+		return false, err
+	}
+
+	if last, _, err := f.Last(); err == nil && last.TID < w.knownSince {
+		w.Answer.Warn("no backup here has the changes between %s and %s", browse.TIDText(last.TID),
+			browse.TIDText(w.knownSince))
+	}
+	w.knownSince = min(packedTo, cmp.Or(w.knownSince, packedTo)) // an abandoned chain may be packed further
+	return more && packedTo != 0, nil
+}
+
+// read searches the object of the request in the file, and each other object that had its path.
+func (w *removalWalk) read(ctx context.Context, found *graph.Found) error {
+	if found != nil {
+		found = w.WithPath(ctx, found)
+		w.isZope = found.IsZope
+	}
+	err := w.survey(ctx, found)
+	if _, isOID := w.Name.Target().(graph.OID); found == nil && w.IsFound() && !isOID && err == nil {
+		found, err = w.file.Newest(ctx, w.Name.Target())
+	}
+
+	for found != nil && err == nil {
+		w.isZope = found.IsZope
+		top := sighting{Item: browse.ItemAt(found), view: found.View}
+		if found.Removal != nil {
+			top.departure = &departure{Item: top.Item, removal: found.Removal}
+		}
+		w.visit(ctx, top, w.round > 1, 0)
+		w.addTop(ctx, top)
+		if found.Path == "" || found.Path == "/" {
+			break
+		}
+		found, err = found.Predecessor(ctx)
+	}
+
+	if err == nil {
+		w.visitRenamedTops(ctx)
+	}
+	return err
+}
+
+// knownTop is an object to which the name of the request has led in some file.
+type knownTop struct {
+	browse.Item
+	key itemKey
+}
+
+// keyAt returns the key of an object of a view. ok is false if that cannot be read, or is not known.
+func (w *removalWalk) keyAt(ctx context.Context, v graph.View, oid filestorage.OID) (key itemKey, ok bool) {
+	x, err := v.Walk(ctx).Object(oid)
+	if err != nil {
+		return key, false
+	}
+	key, _, ok = w.recognize(v, x, false)
+	return key, ok
+}
+
+func (w *removalWalk) addTop(ctx context.Context, top sighting) {
+	key, ok := w.keyAt(ctx, top.view, top.OID)
+	if ok && !slices.ContainsFunc(w.tops, func(t knownTop) bool { return t.key == key }) {
+		w.tops = append(w.tops, knownTop{top.Item, key})
+	}
+}
+
+// visitRenamedTops searches the objects to which the name has led in later files, and does not lead in this one.
+func (w *removalWalk) visitRenamedTops(ctx context.Context) {
+	for _, top := range w.tops {
+		if _, isVisited := w.visited.Get(top.OID); isVisited || w.round == 1 {
+			continue
+		}
+		if key, ok := w.keyAt(ctx, w.file.View, top.OID); ok && key == top.key {
+			w.visit(ctx, sighting{Item: top.Item, view: w.file.View}, false, 0)
+		}
+	}
+}
+
+// isBeforePeriod reports whether a departure is known to be no later than Since.
+func (w *removalWalk) isBeforePeriod(d *departure) bool {
+	return d.removal != nil && d.removal.TID <= w.Since
+}
+
+// wasMovedOut reports whether a departure has only moved an item out of the folder that is searched.
+func (w *removalWalk) wasMovedOut(d *departure) bool {
+	if d.removal == nil || w.Answer.Path == "/" {
+		return false
+	}
+
+	t := *d.removal
+	if _, isParsed := w.parsed.Get(filestorage.OID(t.Pos)); !isParsed {
+		w.parsed.Set(filestorage.OID(t.Pos), 1)
+		w.Answer.AddProblem("", w.file.WrittenMembers(t, func(m graph.Member) {
+			pos, _ := w.listed.Get(m.OID)
+			w.listed.Set(m.OID, max(pos, t.Pos))
+		}))
+	}
+	pos, _ := w.listed.Get(d.OID)
+	return pos >= t.Pos
+}
