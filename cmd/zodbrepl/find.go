@@ -141,14 +141,9 @@ func hintForText(text string) string {
 // getting returns the command that writes the wanted file of an item, exports the item, or shows a current tool.
 // hasMoment: the search was of the state at --at.
 func getting(m inventory.Match, hasMoment bool) fault.Command {
-	which := []any{"--oid", fmt.Sprintf("%#x", uint64(m.OID))}
-	if m.HadPath {
-		which = []any{"--path", graph.Typable(m.Path)}
-	}
-	if m.Removal != nil {
-		which = append(which, "--at", "before:"+m.Removal.TID.String())
-	} else if m.IsDeleted || hasMoment {
-		which = append(which, "--at", m.LastTID.String())
+	which := itemOptions(m.Item, m.HadPath)
+	if m.IsDeleted || hasMoment {
+		which = append(which, "--at", lastMoment(m.Removal, m.LastTID))
 	}
 
 	switch {
@@ -161,8 +156,7 @@ func getting(m inventory.Match, hasMoment bool) fault.Command {
 	case m.HasParent:
 		which = append(which, "--cut-parents")
 	}
-	output := browse.SafeFileName(m.Name, fmt.Sprintf("-%x.zexp", uint64(m.OID)))
-	return fault.Run("export", which...).With("-o", output)
+	return fault.Run("export", which...).With("-o", exportName(m.Item))
 }
 
 func printMatches(w io.Writer, all []inventory.Match, users render.Users) {

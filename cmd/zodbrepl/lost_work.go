@@ -77,24 +77,16 @@ func (l lostWork) addCommands() {
 
 // selecting returns the options that select the last state of an item.
 func selecting(it period.ChangedItem) []any {
-	which := []any{"--oid", fmt.Sprintf("%#x", uint64(it.OID))}
-	if it.HadPath {
-		which = []any{"--path", graph.Typable(it.Path)}
-	}
-
-	switch {
-	case it.Kind != browse.Deleted:
+	which := itemOptions(it.Item, it.HadPath)
+	if it.Kind != browse.Deleted {
 		return which
-	case it.LastChange == nil:
-		return append(which, "--at", it.LastTID.String())
 	}
-	return append(which, "--at", "before:"+it.LastChange.TID.String())
+	return append(which, "--at", lastMoment(it.LastChange, it.LastTID))
 }
 
 // exportOf returns the command that exports the last state of an item.
 func exportOf(it period.ChangedItem) fault.Command {
-	output := browse.SafeFileName(it.Name, fmt.Sprintf("-%x.zexp", uint64(it.OID)))
-	return fault.Run("export", selecting(it)...).With("--cut-parents", "-o", output)
+	return fault.Run("export", selecting(it)...).With("--cut-parents", "-o", exportName(it.Item))
 }
 
 func commandsFor(it period.ChangedItem) (all []fault.Command) {

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 
 	"zodbrepl/cmd/zodbrepl/internal/render"
@@ -51,21 +50,15 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 
 // restoring returns the command that exports a removed item, or finds one that has moved.
 func restoring(r inventory.Removal) fault.Command {
-	oid := fmt.Sprintf("%#x", uint64(r.OID))
 	if r.IsMoved {
-		return fault.Run("show", "--oid", oid, "--referrers")
+		return fault.Run("show", itemOptions(r.Item, false)...).With("--referrers")
 	}
-	c, at := fault.Run("export", "--oid", oid), r.LastTID.String()
-	if r.HadPath {
-		c = fault.Run("export", "--path", graph.Typable(r.Path))
-	}
-	if r.By.TID != 0 {
-		at = "before:" + r.By.TID.String()
-	}
+
+	c := fault.Run("export", itemOptions(r.Item, r.HadPath)...)
 	if r.HasParent {
 		c = c.With("--cut-parents")
 	}
-	return c.With("--at", at, "-o", browse.SafeFileName(r.Name, "-"+oid[2:]+".zexp"))
+	return c.With("--at", lastMoment(&r.By, r.LastTID), "-o", exportName(r.Item))
 }
 
 func printRemovals(w io.Writer, all []inventory.Removal, users render.Users) {
