@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -76,7 +74,8 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	}
 
 	var l lsDocument
-	progress, items := o.NewProgress(out), &itemPrinter{out: out}
+	progress := o.NewProgress(out)
+	items := &itemPrinter{out: out, document: ui.ListDocument[browse.Item]{W: out.Stdout, Key: "items"}}
 	err := o.look(ctx, progress, false, func(r browse.Request) (err error) {
 		r.HasToolsLast = ui.IsTerminal(out.Stdout) && !out.JSON
 		l.Listing, l.Lost, err = period.ListWithLost(ctx, r, func(a *browse.Answer, some []browse.Item) error {
@@ -97,26 +96,15 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 
 // itemPrinter prints a listing in parts: a BTree may have millions of items.
 type itemPrinter struct {
-	out   *ui.Console
-	count int
+	out      *ui.Console
+	document ui.ListDocument[browse.Item]
+	count    int
 }
-
-// itemsBegin is the beginning of an lsDocument in JSON.
-const itemsBegin = "{\n  \"items\": ["
 
 func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
 	isFirst := p.count == 0
 	if p.count += len(items); p.out.JSON {
-		var text bytes.Buffer
-		if err := ui.PrintDocument(&text, browse.Listing{Items: items}); err != nil || items == nil {
-			return err
-		}
-		list, _, _ := strings.Cut(text.String(), "\n  ]") // no string of JSON has a newline
-		if !isFirst {
-			list = "," + strings.TrimPrefix(list, itemsBegin)
-		}
-		_, err := io.WriteString(p.out.Stdout, list)
-		return err
+		return p.document.Add(items)
 	}
 	t := p.out.NewTable()
 	users := render.NewUsers(a.Logins, t.IsTerminal)
@@ -138,22 +126,17 @@ func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
 }
 
 func (p *itemPrinter) end(l lsDocument) error {
-	if !p.out.JSON || p.count == 0 {
-		return p.out.Report(l, func(w io.Writer) {
-			fmt.Fprintln(w, fault.Count(p.count, "item"))
-			if l.Lost != nil {
-				fmt.Fprintln(w)
-				lostWork{Work: l.Lost}.print(w, len(l.Lost.Items))
-			}
-			render.PrintCaveats(w, &l.Answer, render.NewUsers(l.Logins, ui.IsTerminal(p.out.Stdout)))
-		})
+	if p.out.JSON {
+		return p.document.End(l)
 	}
-	var text bytes.Buffer
-	if err := ui.PrintDocument(&text, l); err != nil {
-		return err
-	}
-	_, err := io.WriteString(p.out.Stdout, "\n  "+strings.TrimPrefix(text.String(), itemsBegin))
-	return err
+	return p.out.Report(l, func(w io.Writer) {
+		fmt.Fprintln(w, fault.Count(p.count, "item"))
+		if l.Lost != nil {
+			fmt.Fprintln(w)
+			lostWork{Work: l.Lost}.print(w, len(l.Lost.Items))
+		}
+		render.PrintCaveats(w, &l.Answer, render.NewUsers(l.Logins, ui.IsTerminal(p.out.Stdout)))
+	})
 }
 
 func typeAndTitle(item browse.Item) string {

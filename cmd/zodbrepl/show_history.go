@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -24,7 +23,7 @@ import (
 // the widths of its columns, depend on all revisions.
 func showHistory(ctx context.Context, o *showOptions, out *ui.Console) error {
 	p := &historyPrinter{options: o, out: out, progress: o.NewProgress(out), advisor: o.Advisor(),
-		table: out.NewTable()}
+		table: out.NewTable(), document: ui.ListDocument[itemhistory.Revision]{W: out.Stdout, Key: "revisions"}}
 	options := itemhistory.Options{WithDiff: o.diff}
 	if o.diff || ui.IsTerminal(out.Stdout) && !out.JSON {
 		options.Each = p.print
@@ -73,6 +72,7 @@ type historyPrinter struct {
 	progress *ui.StepProgress
 	advisor  app.Advisor
 	table    *ui.Table
+	document ui.ListDocument[itemhistory.Revision]
 
 	hasHead, hasLastChange bool
 	count                  int // of the printed revisions
@@ -87,7 +87,7 @@ func (p *historyPrinter) print(o *itemhistory.Result, revisions []itemhistory.Re
 	}
 	defer func() { p.count += len(revisions) }()
 	if p.out.JSON {
-		return p.printJSON(revisions)
+		return p.document.Add(revisions)
 	}
 
 	users := render.NewUsers(o.Logins, p.table.IsTerminal)
@@ -122,51 +122,22 @@ func (p *historyPrinter) printHead(w io.Writer, o *itemhistory.Result, users ren
 	fmt.Fprintln(w)
 }
 
-// revisionsBegin is the beginning of a history with --diff in JSON. The revisions come first, as they are found.
-const revisionsBegin = "{\n  \"revisions\": ["
-
-func (p *historyPrinter) printJSON(revisions []itemhistory.Revision) error {
-	var text bytes.Buffer
-	for i, r := range revisions {
-		var one bytes.Buffer
-		if err := ui.PrintDocument(&one, r); err != nil {
-			return err
-		}
-
-		if p.count+i == 0 {
-			text.WriteString(revisionsBegin)
-		} else {
-			text.WriteString(",")
-		}
-		lines := "\n" + strings.TrimSpace(one.String())
-		text.WriteString(strings.ReplaceAll(lines, "\n", "\n    ")) // no string of JSON has a newline
-	}
-	_, err := text.WriteTo(p.out.Stdout)
-	return err
-}
-
 // end prints what follows the revisions.
 func (p *historyPrinter) end(o itemhistory.Result) error {
-	if !p.out.JSON || p.count == 0 {
-		return p.out.Report(o, func(w io.Writer) {
-			users := render.NewUsers(o.Logins, ui.IsTerminal(p.out.Stdout))
-			if p.count == 0 {
-				fmt.Fprintln(w, "no revisions were found")
-			}
-			if !p.hasLastChange && !p.options.diff && o.Item.LastChange != nil {
-				printLastChange(w, o.Item, users)
-			}
-			render.PrintCaveats(w, &o.Answer, users)
-		})
+	if p.out.JSON {
+		o.Revisions = nil // they were printed
+		return p.document.End(o)
 	}
-
-	var rest bytes.Buffer
-	o.Revisions = nil
-	if err := ui.PrintDocument(&rest, o); err != nil {
-		return err
-	}
-	_, err := io.WriteString(p.out.Stdout, "\n  ],"+strings.TrimPrefix(rest.String(), "{"))
-	return err
+	return p.out.Report(o, func(w io.Writer) {
+		users := render.NewUsers(o.Logins, ui.IsTerminal(p.out.Stdout))
+		if p.count == 0 {
+			fmt.Fprintln(w, "no revisions were found")
+		}
+		if !p.hasLastChange && !p.options.diff && o.Item.LastChange != nil {
+			printLastChange(w, o.Item, users)
+		}
+		render.PrintCaveats(w, &o.Answer, users)
+	})
 }
 
 // addCommands gives the differences that are not shown in full the commands that write both versions. d may be nil.
