@@ -170,6 +170,8 @@ func (p *past) step(rng *rand.Rand) {
 	}
 }
 
+func (p *past) withOthers(r *browse.Request) { r.Others = &otherCopies{all: p.others} }
+
 // findings returns all that the searches find, without the chains in which they find it.
 func (p *past) findings(change ...func(*browse.Request)) (all []string, chains int) {
 	note := func(a browse.Answer, err error, rows ...string) {
@@ -177,7 +179,7 @@ func (p *past) findings(change ...func(*browse.Request)) (all []string, chains i
 		all = append(all, rows...)
 		chains += p.Chains
 	}
-	change = append(change, func(r *browse.Request) { r.Others = &otherCopies{all: p.others} })
+	change = append(change, p.withOthers)
 
 	l, err := inventory.Removed(p.T.Context(), p.Ask("/", change...), nil)
 	var rows []string
@@ -360,8 +362,70 @@ func TestAnAbandonedChainIsReadAndTheAnnouncementCorrected(t *testing.T) {
 	p.packKeeping(7)
 
 	rows, announced, read := p.announced(OnlyRepository)
-	require.Contains(t, rows, fmt.Sprintf(`/n%d by "user25" moved true`, uint64(p.last)))
+	require.Len(t, rows, 12)
 	require.Equal(t, []any{"3 3", 5}, []any{announced, read}, "the first chain, one of three, and three more")
+}
+
+func TestAbandonedTransactionsHaveRemovedNothing(t *testing.T) {
+	for name, abandon := range map[string]func(*past){
+		"a rollback": func(p *past) {
+			p.packKeeping(1)
+			p.change(p.edited(11))
+			p.remove(12)
+			p.create()
+			p.Backup()
+			p.rollBack(2)
+		},
+		"a former master that goes on": func(p *past) { p.splitOff(12) },
+		"a former master that stops":   func(p *past) { p.splitOff(1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPast(t)
+			p.create()
+			p.create()
+			p.remove(10)
+			p.change(p.edited(11))
+			p.Backup()
+			abandon(p)
+			last := fmt.Sprintf(`/n11 by "user%d" moved false`, len(p.states))
+			p.remove(11)
+			p.Backup()
+			p.packKeeping(2)
+
+			rows, l := p.Removed("/", p.withOthers)
+			require.Equal(t, []string{last, `/n10 by "user3" moved false`}, rows)
+			require.Empty(t, l.Warnings)
+		})
+	}
+}
+
+func TestTheChainOfAFormerMasterHidesNoRemovalInAGap(t *testing.T) {
+	p := newPast(t)
+	p.create()
+	p.packKeeping(0)
+	p.change(p.edited(10))
+	p.splitOff(1) // its chain is newer than the one with the removal
+	p.create()
+	p.remove(12)
+	p.Backup()
+	p.Tick()
+	p.create()
+	p.packKeeping(0)
+
+	rows, _ := p.Removed("/", p.withOthers)
+	require.Contains(t, rows, `/n12 by "user4" moved false`)
+}
+
+func TestTheBackupsOfAMasterRemoveNothingFromAStandbyThatLags(t *testing.T) {
+	p := newNightly(t, 9)
+	standby := t.TempDir() + "/Data.fs"
+	require.NoError(t, os.WriteFile(standby, p.Bytes(), 0o600))
+	p.create()
+	p.Backup()
+
+	rows, l := p.Removed("/", func(r *browse.Request) { r.Data = standby })
+	require.Len(t, rows, 9)
+	require.ErrorContains(t, l.Err(), "does not have the last transaction of the backups")
 }
 
 func TestAnExactMomentDoesNotHideTheEarlierChains(t *testing.T) {

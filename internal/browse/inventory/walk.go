@@ -19,6 +19,7 @@ type removalWalk struct {
 	listener removalListener
 	// knownSince is the transaction before which no removal is known; 0: all that were asked for are.
 	knownSince filestorage.TID
+	past       timeline.Past
 	known      knownItems
 	tops       []knownTop
 	isZope     bool
@@ -72,13 +73,20 @@ func (w *removalWalk) end(ctx context.Context) filestorage.TID {
 }
 
 func (w *removalWalk) useFile(ctx context.Context, f *timeline.File, found *graph.Found) (more bool, err error) {
+	isEarlier := w.IsFound() && found == nil
+	if isEarlier { // an item of an abandoned or a later state was not removed
+		f, err = w.past.Trim(ctx, f)
+	}
+	if f == nil {
+		return err == nil, err
+	}
+
 	packedTo, err := f.PackedTo(ctx, w.Since)
 	if err != nil {
 		return false, err
 	}
-	// Another copy may have a later state, or one that a failover has abandoned. Its items were not removed.
 	isOfOtherCopy := fmt.Sprint(f.Repository) != fmt.Sprint(w.Repository)
-	if isOfOtherCopy && w.IsFound() && found == nil && packedTo >= w.knownSince {
+	if isOfOtherCopy && isEarlier && packedTo >= w.knownSince { // it may be abandoned, and reaches no further back
 		return true, nil
 	}
 
@@ -93,12 +101,21 @@ func (w *removalWalk) useFile(ctx context.Context, f *timeline.File, found *grap
 		return false, err
 	}
 
-	if last, _, err := f.Last(); err == nil && last.TID < w.knownSince {
+	last, _, err := f.Last()
+	if err != nil {
+		return false, err
+	}
+	if last.TID < w.knownSince {
 		w.Answer.Warn("no backup here has the changes between %s and %s", browse.TIDText(last.TID),
 			browse.TIDText(w.knownSince))
 	}
 	w.knownSince = min(packedTo, cmp.Or(w.knownSince, packedTo)) // an abandoned chain may be packed further
-	return more && packedTo != 0, nil
+
+	mayBeAbandoned := isOfOtherCopy && !w.past.Reaches(last.TID) // then it must not trim the chain that fills the gap
+	if w.mayGoOn && packedTo != 0 && !mayBeAbandoned {
+		err = w.past.Add(ctx, f)
+	}
+	return more && packedTo != 0, err
 }
 
 // read searches the object of the request in the file, and each other object that had its path.

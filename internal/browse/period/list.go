@@ -112,16 +112,13 @@ func (q *changeSearch) windowIn(ctx context.Context, f *timeline.File) (w window
 		return w, true, err
 	}
 
-	end, isKept, err := f.UpTo(ctx, q.reached)
-	if !isKept || err != nil {
+	end, ok, err := f.LeadingTo(ctx, q.reached)
+	if !ok {
 		return w, false, err
 	}
 	w, err = newWindow(ctx, end, q.After)
 	w.hasGap = w.lastTID != q.reached
-
-	// A file that goes on without the transaction has a history that a failover or a rollback has abandoned.
-	isAbandoned := w.hasGap && end.End() < f.End()
-	return w, !isAbandoned && w.packedTo != q.reached, err
+	return w, w.packedTo != q.reached, err
 }
 
 func (q *changeSearch) readWindow(ctx context.Context, f *timeline.File, w window) error {
