@@ -12,6 +12,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/restore/export"
 )
 
@@ -28,7 +29,9 @@ func TestAConfiguredExportNeedsNoBackupFirst(t *testing.T) {
 	res := exported("--removed-in " + removal.String())
 	require.Equal(t, []any{"/docs/a.pdf", "", int64(1)}, []any{res.Path, res.Data, res.VerifiedBlobs})
 	require.NotEmpty(t, res.Chain)
-	require.Contains(t, s.run(0, "export /docs/new -o new.zexp"), "0 of 1 object and 0 of 0 blobs verified")
+	require.Regexp(t, `from [^ ]*Data.fs\n0 of 1 object and 0 of 0 blobs verified`,
+		s.run(0, "export /docs/new -o new.zexp"))
+	require.NotContains(t, s.run(0, "export /docs/new -o new.zexp"), "make a backup and export again")
 	require.NotContains(t, s.run(0, "export /docs/new -o new.zexp -f "+s.data), "verified")
 	s.run(1, "export /docs/new -o new.zexp --at latest")
 	s.run(1, "export /docs/new -o new.zexp -r repo")
@@ -59,8 +62,13 @@ func TestASearchNamesTheOptionThatOpensACopy(t *testing.T) {
 	s.configure("scratch: " + t.TempDir())
 	s.run(0, "prune --keep-last 1")
 
+	bucket := s3test.StartMemory(t).URL("site")
+	t.Setenv("AWS_ACCESS_KEY_ID", "")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
+
 	for target, option := range map[string]string{
-		"targets: ['WRITE']": "--key",
+		"targets: ['WRITE']":          "--key",
+		"targets: ['" + bucket + "']": "set AWS_ACCESS_KEY_ID",
 		"targets: ['sftp://localhost/x']\nssh-command: " + t.TempDir() + "/missing": "--ssh-command",
 	} {
 		s.configure(target + "\nscratch: " + t.TempDir())

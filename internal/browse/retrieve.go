@@ -9,6 +9,7 @@ import (
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore"
 )
 
 // Retrieved is the object of a request in the file that has it.
@@ -105,7 +106,7 @@ func (x *retrieval) run(ctx context.Context, s *Search, backup *timeline.File) e
 // nil if the search in the backups is to go on.
 func (x *retrieval) tryLaterTransactions(ctx context.Context, backup *timeline.File) error {
 	end, _, err := backup.Last()
-	if err != nil || x.At.TID != 0 && x.At.TID <= end.TID {
+	if err != nil || x.isMomentWithin(ctx, backup) {
 		return err
 	}
 
@@ -140,6 +141,15 @@ func (x *retrieval) tryLaterTransactions(ctx context.Context, backup *timeline.F
 	return nil
 }
 
+// isMomentWithin reports whether the copy of a chain is known to have all transactions up to the moment.
+func (x *retrieval) isMomentWithin(ctx context.Context, backup *timeline.File) bool {
+	if x.At.TID == 0 {
+		return false
+	}
+	l, err := restore.Locate(ctx, backup.Repository, x.At)
+	return err == nil && !l.Ends
+}
+
 // isNotThere reports whether the error of a search in Data.fs says only that the file or the object does not exist.
 func isNotThere(err error) bool {
 	return errors.Is(err, errNothingLater) || errors.Is(err, timeline.ErrNotFound) || errors.Is(err, fault.Gap) ||
@@ -152,12 +162,12 @@ func (x *retrieval) conclude(ctx context.Context, err error) error {
 	switch {
 	case x.isTaken: // whatever has happened to ctx since
 		return nil
-	case err == nil && x.dataFailure != nil:
+	case isMissing && x.isDataKnown && x.dataFailure != nil: // it is about the object, not about opening the file
+		return x.dataFailure
+	case (err == nil || isMissing) && x.dataFailure != nil:
 		x.Log.Warn("Data.fs may have a later state, but it cannot be used: using its backups", "data", x.Data,
 			"err", x.dataFailure)
-		return nil
-	case isMissing && x.dataFailure != nil:
-		return x.dataFailure
+		return err
 	case !isMissing || x.isDataKnown || x.IsExact:
 		return err
 	}

@@ -57,7 +57,8 @@ type Options struct {
 	Others catalog.OtherCopies
 }
 
-// Result describes the export that was written, or with DryRun would be written.
+// Result describes the export that was written, or with DryRun would be written. Its records are from Data if that is
+// set; Repository and Chain then are the backups that have verified them, if any.
 type Result struct {
 	Output     string           `json:"output,omitempty"`
 	Repository string           `json:"repository,omitempty"`

@@ -57,8 +57,9 @@ func TestWhatOnlyDataFsHasIsExportedFromThere(t *testing.T) {
 	removal := s.deleteNews()
 
 	res := s.requireExport(edited, s.configured)
-	require.Equal(t, []any{s.G.Path(), "", removal, int64(3), int64(1)},
+	require.Equal(t, []any{s.G.Path(), s.Repo.String(), removal, int64(3), int64(1)},
 		[]any{res.Data, res.Repository, res.Removal.TID, res.VerifiedObjects, res.VerifiedBlobs})
+	require.NotEmpty(t, res.Chain)
 	s.requireExport(edited, s.configured, at(edit))
 	s.requireExport(s.zexp(free), s.configured, withPath("/Plone/new"))
 	s.requireExport(backedUp, s.configured, at(edit-1))
@@ -101,6 +102,35 @@ func TestDamageOfTheServerDoesNotGetIntoAnExport(t *testing.T) {
 			require.Equal(t, !c.isLater, bytes.Contains(log.Bytes(), []byte("Data.fs may have a later state")))
 		})
 	}
+}
+
+func TestAnUnreadableDataFsOnlyAddsAWarning(t *testing.T) {
+	s := newSite(t)
+	s.backup()
+	want := s.newsExport()
+	restoretest.Overwrite(t, s.G.Path(), 0, []byte("junk"))
+
+	var log bytes.Buffer
+	s.requireExport(want, s.configured, logging(&log))
+	require.Contains(t, log.String(), "not a FileStorage file")
+
+	log.Reset()
+	err := s.requireRefusal(s.configured, withPath("/Plone/new"), logging(&log))
+	require.ErrorIs(t, err, ErrNotFound)
+	require.ErrorContains(t, err, `"news"`)
+	require.Contains(t, log.String(), "not a FileStorage file")
+}
+
+func TestAMomentWithinTheBackupsDoesNotOpenDataFs(t *testing.T) {
+	s := newSite(t)
+	want := s.newsExport()
+	removal := s.deleteNews()
+	s.backup()
+	restoretest.Overwrite(t, s.G.Path(), 0, []byte("junk"))
+
+	var log bytes.Buffer
+	s.requireExport(want, s.configured, at(removal-1), logging(&log))
+	require.Empty(t, log.String())
 }
 
 func TestADataFsOfAnotherHistoryIsTheLastResort(t *testing.T) {

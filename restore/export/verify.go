@@ -14,12 +14,12 @@ import (
 // Data.fs that is ahead of its backup, verify compares each record that the backup has too. If that is all of them, at
 // the same path, the export is written from the backup.
 func (e *exporter) verify(ctx context.Context, p *plan) error {
-	if e.match.Backup == nil && e.match.File.Chain == "" {
+	if e.backup.Chain == "" {
 		e.res.Data = e.Data
 		return nil
 	}
+	e.res.Repository, e.res.Chain = e.Source.String(), e.backup.Chain
 	if e.match.Backup == nil {
-		e.res.Repository, e.res.Chain = e.Source.String(), e.backup.Chain
 		e.res.VerifiedObjects = e.res.Objects
 		return nil
 	}
@@ -46,7 +46,6 @@ func (e *exporter) verify(ctx context.Context, p *plan) error {
 		return nil
 	}
 	p.view = e.backup.View
-	e.res.Repository, e.res.Chain = e.Source.String(), e.backup.Chain
 	e.res.LastTID, e.res.LastTime = end.TID, end.TID.Time()
 	return nil
 }

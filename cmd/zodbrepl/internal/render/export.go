@@ -35,7 +35,7 @@ func PrintExport(w io.Writer, r export.Result, asked ExportRequest) {
 	plain.Fprintf(w, "%s %s (oid %#x, %s) as of transaction %s (%s)\n", verb, name, uint64(r.OID), r.Class, r.LastTID,
 		ui.TimeText(r.LastTime))
 	plain.Fprintf(w, "%s: %s, %s, %s, from %s\n", cmp.Or(r.Output, "the export"), units.Bytes(r.Size),
-		fault.Count(r.Objects, "object"), fault.Count(r.Blobs, "blob"), r.Repository+r.Data)
+		fault.Count(r.Objects, "object"), fault.Count(r.Blobs, "blob"), cmp.Or(r.Data, r.Repository))
 	if r.Data != "" && !asked.IsFileGiven {
 		plain.Fprintf(w, "%d of %s and %d of %s verified with the backups: the live Data.fs has no checksums\n",
 			r.VerifiedObjects, fault.Count(r.Objects, "object"), r.VerifiedBlobs, fault.Count(r.Blobs, "blob"))
@@ -115,8 +115,8 @@ func printFate(w io.Writer, r export.Result) {
 		change(r.Path+" exists, but an earlier object with that path was removed", *r.EarlierRemoval)
 		plain.Fprintf(w, "  to export the earlier one, give --at before:%s\n", r.EarlierRemoval.TID)
 	default:
-		plain.Fprintf(w, "%s still exists after the last transaction in %s\n", r.Path, r.Repository+r.Data)
-		if r.Repository != "" {
+		plain.Fprintf(w, "%s still exists after the last transaction in %s\n", r.Path, cmp.Or(r.Data, r.Repository))
+		if r.Data == "" {
 			fmt.Fprintln(w, "  if it was removed later, make a backup and export again, to get its last changes")
 			fmt.Fprintln(w, "  if it has replaced an object before the last pack, give a time before that with --at")
 		}
