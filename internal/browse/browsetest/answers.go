@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -67,4 +68,26 @@ func InterruptAt(t *testing.T, n int) (context.Context, func(*browse.Request)) {
 			}
 		}
 	}
+}
+
+// EndingAfter returns a context whose Err reports a cancellation after some calls.
+func EndingAfter(t *testing.T, checks int64) context.Context {
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(cancel)
+	c := &endingContext{Context: ctx, cancel: cancel}
+	c.left.Store(checks)
+	return c
+}
+
+type endingContext struct {
+	context.Context
+	cancel func()
+	left   atomic.Int64
+}
+
+func (c *endingContext) Err() error {
+	if c.left.Add(-1) < 0 {
+		c.cancel()
+	}
+	return c.Context.Err()
 }

@@ -79,22 +79,23 @@ func (it *Item) addAnnotations() {
 func (it *Item) readParts(depth Depth) {
 	it.parts = it.walk.Parts(it.Value, it.isZope, int(depth))
 	var finder pickle.Finder
-	read := func(a *Attribute) {
-		for _, id := range finder.IDs(a.V) {
-			if oid, ok := a.Part(id).Strong(); ok {
-				it.addShare(a, oid)
-			}
-		}
-	}
-
 	for i, a := range it.Attributes {
 		if a.Name != annotations && a.Name != "__parent__" {
-			read(&it.Attributes[i])
+			it.addShares(&it.Attributes[i], &finder)
 		}
 	}
 	for i, a := range it.Attributes {
 		if a.Name == annotations {
-			read(&it.Attributes[i])
+			it.addShares(&it.Attributes[i], &finder)
+		}
+	}
+}
+
+// addShares finds the parts of an attribute.
+func (it *Item) addShares(a *Attribute, finder *pickle.Finder) {
+	for _, id := range finder.IDs(a.V) {
+		if oid, ok := a.Part(id).Strong(); ok {
+			it.addShare(a, oid)
 		}
 	}
 }
@@ -181,20 +182,6 @@ func (it *Item) DigestsWithoutVisits() map[string]uint64 {
 	digests := it.Digests()
 	delete(digests, annotations)
 	maps.DeleteFunc(digests, func(name string, _ uint64) bool { return isIncidental(name) })
-	return digests
-}
-
-// bookkeeping are the attributes that change when a folder gains a member.
-var bookkeeping = []string{"_objects", "_tree", "_htree", "_tree_list", "_count", "_mt_index", "modification_date"}
-
-// EditedDigests is DigestsWithoutVisits without the members of a container, and without bookkeeping.
-func (it *Item) EditedDigests() map[string]uint64 {
-	digests := it.DigestsWithoutVisits()
-	for _, a := range it.Attributes {
-		if _, refers := a.Reference(); refers && a.isMember || slices.Contains(bookkeeping, a.Name) {
-			delete(digests, a.Name)
-		}
-	}
 	return digests
 }
 

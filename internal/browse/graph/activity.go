@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -16,6 +17,7 @@ import (
 //	the item and the holders of its members
 //	the objects to which it refers, and those to which they refer, such as the blob of a file
 //	the same for each of its annotations
+//	all of its parts, if it HasDeepEdits
 //
 // An item is never quiet if one of those cannot be read or may be another item's too, or if it may have unlisted
 // items. Catalogs and stored versions are most of a site, and only their first levels are read. An Activity takes
@@ -23,8 +25,9 @@ import (
 type Activity struct {
 	view View
 	slots
-	items *Map
-	from  int64 // the position of the first transaction that counts
+	isZope bool
+	items  *Map
+	from   int64 // the position of the first transaction that counts
 
 	isActive []bool
 	owners   []atomic.Uint32 // for a part, the first item or holder that refers to it
@@ -34,16 +37,20 @@ type Activity struct {
 // annotationLevels are a BTree, its bucket and an annotation.
 const annotationLevels = 3
 
+// HasDeepEdits reports whether people edit the parts of an item at any depth, such as the rows of a grid or the saved
+// answers to a form. The deep parts of Zope's tools are indexes and settings.
+func (x Value) HasDeepEdits(isZope bool) bool { return !isZope || x.Text("portal_type") != "" }
+
 // ActivityAfter reads the items of the view on all cores. The index may be from a file. progress may be nil.
-func (v View) ActivityAfter(ctx context.Context, tid filestorage.TID, progress func(done, total int64)) (*Activity,
-	error) {
+func (v View) ActivityAfter(ctx context.Context, tid filestorage.TID, isZope bool,
+	progress func(done, total int64)) (*Activity, error) {
 	from, err := v.positionAfter(ctx, tid)
 	if err != nil {
 		return nil, err
 	}
 
 	n := v.Slots()
-	a := &Activity{view: v, slots: newSlots(v.index), from: from, isActive: make([]bool, n),
+	a := &Activity{view: v, slots: newSlots(v.index), isZope: isZope, from: from, isActive: make([]bool, n),
 		owners: make([]atomic.Uint32, n), levels: make([]uint8, n)}
 	a.items, err = v.Map(ctx, MapOptions{NoParts: true, Listing: a.readListing, Shared: a.share, Progress: progress})
 	if err != nil {
@@ -112,6 +119,8 @@ func (a *Activity) readListing(s Slot, x Value) {
 
 	parent := x.referenceIn("__parent__")
 	annotations := x.referenceIn("__annotations__")
+	utilities := x.referenceIn(Utilities)
+	isDeep := x.HasDeepEdits(a.isZope)
 	isTree := x.IsBTree() // it leads to members and holders, which are read anyway
 	for _, to := range x.in.references {
 		if !to.IsStrong() || to == parent {
@@ -119,7 +128,9 @@ func (a *Activity) readListing(s Slot, x Value) {
 		}
 
 		levels := uint8(1)
-		if to == annotations {
+		if isDeep && to != utilities {
+			levels = math.MaxUint8
+		} else if to == annotations {
 			levels = annotationLevels
 		}
 		if a.isWritten(to.OID) || !isTree && !a.own(s, a.Slot(to.OID), levels) {
@@ -222,8 +233,9 @@ func (a *Activity) quietParts(_ View, records iter.Seq2[uint32, Record]) (quiet 
 		}
 
 		p := quietPart{slot: Slot(key)}
+		isLast := a.levels[key] == 1 || len(r.References) == 1 && slices.Contains(chunkClasses, r.Class.String())
 		for _, to := range r.References {
-			if a.levels[key] > 1 && to.IsStrong() && a.items.Roles[a.Slot(to.OID)] == Unclaimed {
+			if !isLast && to.IsStrong() && a.items.Roles[a.Slot(to.OID)] == Unclaimed {
 				p.next = append(p.next, a.Slot(to.OID))
 			}
 		}

@@ -368,30 +368,16 @@ func TestRevisionsArePassedOnBeforeTheNextChainIsRead(t *testing.T) {
 	}
 }
 
-// endingContext ends after some checks.
-type endingContext struct {
-	context.Context
-	checks int
-}
-
-func (c *endingContext) Err() error {
-	c.checks--
-	if c.checks < 0 {
-		return context.Canceled
-	}
-	return nil
-}
-
 func TestAnInterruptionAtAnyReadInventsNoChange(t *testing.T) {
 	s := NewSite(t)
 	s.Store("editor", Document("Second"))
-	for checks := 0; ; checks++ {
-		o, err := Read(&endingContext{t.Context(), checks}, s.Ask("/Plone/news/page", OnlyFile), Options{})
+	for checks := int64(0); ; checks++ {
+		o, err := Read(EndingAfter(t, checks), s.Ask("/Plone/news/page", OnlyFile), Options{})
 		for _, r := range o.Revisions {
 			require.Subset(t, []string{"title"}, r.Changed, checks)
 		}
 		if cmp.Or(err, o.Err()) == nil {
-			require.Greater(t, checks, 10)
+			require.Greater(t, checks, int64(10))
 			return
 		}
 	}

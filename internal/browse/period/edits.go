@@ -3,6 +3,7 @@ package period
 import (
 	"context"
 	"errors"
+	"fmt"
 	"hash/maphash"
 	"unique"
 
@@ -36,7 +37,8 @@ type itemState struct {
 	digests     map[string]uint64 // of what people edit; nil: the item does not exist, or cannot be read
 	isMissing   bool
 	own, newest filestorage.Record
-	unread      error // about a part
+	unread      error  // about a part
+	unseen      string // what digests leaves out; "": nothing
 }
 
 var stateSeed = maphash.MakeSeed()
@@ -49,33 +51,46 @@ func (st itemState) sum() (sum uint64) {
 	return sum
 }
 
-// readEdited reads an item with the parts that count as work on it. graph.Activity must cover each of them.
-func (s *workSearch) readEdited(w *graph.Walk, it *workItem) (*content.Item, error) {
-	c, err := content.Read(w, it.oid, s.isZope, content.Direct)
-	if err != nil {
-		return nil, err
-	}
-	c.ReadEntries()
-	c.ReadEditedAnnotations()
-	return c, nil
-}
-
+// state reads the parts that count as work on an item. graph.Activity must cover each of them.
 func (s *workSearch) state(ctx context.Context, v graph.View, it *workItem) itemState {
 	w := v.Walk(ctx)
-	c, err := s.readEdited(w, it)
+	c, err := content.ReadEdited(w, it.oid, s.isZope)
 	if errors.Is(err, graph.ErrMissing) {
 		return itemState{isMissing: true}
 	}
 	if s.fails(ctx, it, err) {
 		return itemState{}
 	}
-	return itemState{digests: c.EditedDigests(), own: c.Record(), newest: w.LastRecord(), unread: c.Unread}
+
+	unseen := ""
+	if c.ReadEntries() && c.HasPlainEntries() {
+		unseen = fmt.Sprintf("only its first %d entries are compared", content.MaxEntries)
+	} else if c.Omissions != nil {
+		unseen = c.Omissions[0].String()
+	}
+	return itemState{digests: c.EditedDigests(), own: c.Record(), newest: w.LastRecord(), unread: c.Unread,
+		unseen: unseen}
+}
+
+// maxUnseen is how many items get a note about changes that may not be seen. More would displace the other notes.
+const maxUnseen = 5
+
+func (s *workSearch) noteUnseen(it *workItem, why string) {
+	s.unseen++
+	if s.unseen <= maxUnseen {
+		s.answer.Warn("%s may have changes that are not listed: %s", graph.Typable(it.path()), why)
+	} else {
+		s.answer.Warn("further items may have changes that are not listed; a PATH selects them")
+	}
 }
 
 // beginEdits takes an item through the first window, if the period has written it.
 func (s *workSearch) beginEdits(ctx context.Context, it *workItem, row *ChangedItem) {
 	last := s.state(ctx, s.end, it)
 	s.fails(ctx, it, last.unread)
+	if last.unseen != "" && it.isWanted() && ctx.Err() == nil {
+		s.noteUnseen(it, last.unseen)
+	}
 	if last.newest.TID <= s.Since {
 		return
 	}

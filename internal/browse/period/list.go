@@ -137,10 +137,11 @@ func (q *changeSearch) readWindow(ctx context.Context, f *timeline.File, w windo
 	}
 
 	err = q.work.search(ctx)
-	if err == nil {
-		q.noteOddTarget()
+	if err != nil {
+		return err
 	}
-	return err
+	q.noteOddTarget()
+	return q.work.noteFirstPlaces(ctx)
 }
 
 // noteLimits says what a window leaves unknown.

@@ -295,9 +295,8 @@ func (p editedPeriod) row(i int) (row ChangedItem) {
 		return row
 	}
 
-	row.Kind, row.FormerPath = browse.Moved, former
+	row.Kind, row.FormerPath = browse.Moved, p.first.path(i)
 	if before == nil {
-		row.FormerPath = p.last.path(now.folder) + "/" + then.name
 		remover = p.firstRenamer(i)
 	}
 	if (before != nil || row.Users == nil) && !slices.Contains(row.Users, remover) {

@@ -3,6 +3,7 @@ package period
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -13,6 +14,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/internal/browse"
 	. "zodbrepl/internal/browse/browsetest"
+	"zodbrepl/internal/browse/content"
 	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/testing/testkit"
@@ -157,6 +159,15 @@ func TestAChangeOfAnyPartIsFound(t *testing.T) {
 			[]string{"changed /Plone/news/page [editor] [__annotations__[" + ofArchetypes + "text]]"}},
 		"a plain annotation": {[]fixtures.Record{annotated, tree, having("a", 1)}, having("a", 2),
 			[]string{"changed /Plone/news/page [editor] [__annotations__[a]]"}},
+		"a row in a list": {[]fixtures.Record{holding(Page), Item(field, "data", Tuple{part}), Mapping(part)},
+			Mapping(part, "cell", 1), []string{"changed /Plone/news/page [editor] [rows]"}},
+		"deep in an annotation": {[]fixtures.Record{annotated, tree, having("form", field), Mapping(field, "a", part),
+			SmallTree(part, 1, other), Mapping(other)}, Mapping(other, "answer", 1),
+			[]string{"changed /Plone/news/page [editor] [__annotations__[form]]"}},
+		"no comment": {[]fixtures.Record{annotated, tree, having("plone.app.discussion:conversation", field),
+			Mapping(field, "a", part), Item(part)}, Item(part, "text", "a"), nil},
+		"nothing that Plone writes for itself": {[]fixtures.Record{Item(Page)}, Item(Page, "_old_path", Tuple{"a"},
+			"version_id", 1, "location_id", 0, "cmf_uid", 1, "_uid_counter", 1, "modification_date", 1), nil},
 		"no portlet": {[]fixtures.Record{annotated, tree, having("plone.portlets.contextassignments", field),
 			Mapping(field)}, Mapping(field, "a", 1), nil},
 		"no order of a folder": {[]fixtures.Record{annotated, tree, having("plone.folder.ordered.order", 1)},
@@ -175,6 +186,61 @@ func TestAChangeOfAnyPartIsFound(t *testing.T) {
 			s.Store("editor", c.edit)
 			require.Equal(t, c.want, changeLines(changesOf(s, "", after, OnlyFile).Changed))
 		})
+	}
+}
+
+func TestWithoutZopeAChangeIsListedOrANoteSaysWhereItMayBe(t *testing.T) {
+	const it, a, b = Free, Free + 1, Free + 2
+	values := func(last int) fixtures.Record {
+		var entries []any
+		for key := range content.MaxEntries {
+			entries = append(entries, key, 0)
+		}
+		return SmallTree(it, append(entries, content.MaxEntries, last)...)
+	}
+
+	for name, c := range map[string]struct {
+		before []fixtures.Record
+		edit   fixtures.Record
+		want   string
+	}{
+		"a name that Plone uses": {[]fixtures.Record{Item(it)}, Item(it, "version_id", 1), "/it [editor] [version_id]"},
+		"a deep part": {[]fixtures.Record{Item(it, "_rows", Tuple{a}), Mapping(a, "b", b), Mapping(b)},
+			Mapping(b, "c", 1), "/it [editor] [_rows]"},
+		"a part that may be another's": {[]fixtures.Record{Item(it, "_a", a), Item(a, "b", b), Item(b)},
+			Item(b, "c", 1), "/it may have changes that are not listed: some parts of _a"},
+		"a late entry": {[]fixtures.Record{values(0)}, values(1),
+			"/it may have changes that are not listed: only its first 1000 entries"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := NewSite(t)
+			after := s.Store("creator", append(c.before, Mapping(0, "it", it))...)
+			s.Store("editor", c.edit)
+			l := changesOf(s, "", after, OnlyFile)
+			require.Contains(t, fmt.Sprint(changeLines(l.Changed), l.Warnings), c.want)
+		})
+	}
+}
+
+func TestAnInterruptionAtAnyReadInventsNoEdit(t *testing.T) {
+	s := NewSite(t)
+	after := s.G.LastTID()
+	s.Store("editor", Document("Second"))
+	s.BackupAll()
+	s.Pack()
+	s.Store("author", Item(PageText, "value", "two"))
+
+	for checks := int64(0); ; checks++ {
+		l, err := List(EndingAfter(t, checks), s.Ask("", Since(after)), func(*Listing, []ChangedItem) error { return nil })
+		if err != nil || len(l.Changed) == 0 {
+			continue
+		}
+		row := l.Changed[0]
+		require.Contains(t, row.Changed, "text", checks)
+		require.Subset(t, []string{"text", "title"}, row.Changed, checks)
+		if l.Err() == nil {
+			return
+		}
 	}
 }
 

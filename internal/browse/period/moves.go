@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse"
@@ -21,6 +22,8 @@ type moves struct {
 	// formerPlaces are those that it has left, the last one first. removal took it from that one; nil: in a gap.
 	formerPlaces []place
 	removal      *browse.Change
+	// firstPlace is the one in the oldest state that was read. Only noteFirstPlaces sets it.
+	firstPlace place
 	// wentWithFolder reports that it was in its container when that was deleted.
 	wentWithFolder bool
 }
@@ -125,4 +128,42 @@ func (s *workSearch) noteFormerName(ctx context.Context, it *workItem, had []gra
 	if !s.fails(ctx, it, err) && last != nil && last.Removal != nil {
 		it.renaming = new(s.answer.ChangeOf(*last.Removal))
 	}
+}
+
+// noteFirstPlaces notes where the items that have left a place were at the beginning of the window.
+func (s *workSearch) noteFirstPlaces(ctx context.Context) error {
+	candidates := map[*workItem][]*workItem{} // by container
+	for _, it := range s.open {
+		if it.formerPlaces == nil && it.formerName == "" {
+			continue
+		}
+		for _, p := range append(slices.Clip(it.formerPlaces), it.place) {
+			candidates[p.folder] = append(candidates[p.folder], it)
+		}
+	}
+
+	for _, folder := range s.all {
+		if candidates[folder] == nil || s.open[folder.oid] != folder {
+			continue
+		}
+		had, _ := s.firstMembers(ctx, folder)
+		for _, it := range candidates[folder] {
+			if had[it.oid] != nil {
+				it.firstPlace = place{folder, browse.NameOf(had[it.oid][0])}
+			}
+		}
+	}
+	return ctx.Err()
+}
+
+// firstPath returns the path of an item in the oldest state that was read, as far as that is known.
+func (it *workItem) firstPath() string {
+	var names []string
+	for it != nil && len(names) <= browse.MaxDepth { // the places of an unreadable history may form a cycle
+		p := cmp.Or(it.firstPlace, it.place)
+		names = append(names, p.name)
+		it = p.folder
+	}
+	slices.Reverse(names)
+	return strings.Join(names, "/")
 }

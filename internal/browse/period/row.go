@@ -127,6 +127,9 @@ func (it *workItem) changedItem() (row ChangedItem, isChanged bool) {
 			row.credit(it.renaming)
 		}
 	}
+	if it.firstPlace.folder != nil {
+		row.FormerPath = it.firstPath()
+	}
 	return row, true
 }
 

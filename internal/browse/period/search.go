@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse"
+	"zodbrepl/internal/browse/content"
 	"zodbrepl/internal/browse/graph"
 )
 
@@ -36,6 +37,7 @@ type workSearch struct {
 
 	scope
 	limit, rows int
+	unseen      int // items with changes that may not be seen
 	visited     int64
 }
 
@@ -170,7 +172,7 @@ func (s *workSearch) visitTop(ctx context.Context) error {
 	}
 	s.isZope = top.IsZope
 
-	s.activity, err = s.end.ActivityAfter(ctx, s.Since, s.Count)
+	s.activity, err = s.end.ActivityAfter(ctx, s.Since, s.isZope, s.Count)
 	if err != nil {
 		return err
 	}
@@ -223,7 +225,7 @@ func (s *workSearch) isCatalog(ctx context.Context, it *workItem, x graph.Value)
 	if !hasIndexes {
 		return false
 	}
-	c, err := s.readEdited(s.end.Walk(ctx), it)
+	c, err := content.Read(s.end.Walk(ctx), it.oid, s.isZope, content.Direct)
 	return err == nil && c.IsCatalog()
 }
 
