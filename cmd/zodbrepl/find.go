@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -32,7 +33,7 @@ no wildcards. It may also be a UID, or an address with resolveuid.
 Current content comes first, then Zope's tools, then the deleted items, also
 those that went with a folder. For the time before the last pack, find reads
 the earlier chains of all copies; --since ends that search. It lists at most
-1000 current and 1000 deleted items. Finding nothing is no error.` + findClassText,
+10,000 current and 10,000 deleted items. Finding nothing is no error.` + findClassText,
 		Example: "zodbrepl find 'annual report' /Plone -r /var/backups/zodb",
 		Usual:   "repository data class at since",
 		Options: func() app.Options { return &findOptions{} },
@@ -119,23 +120,9 @@ func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	}
 
 	if hint := hintForText(text); hint != "" && len(m.Items) == 0 {
-		m.Warnings = append(m.Warnings, hint)
+		m.Warnings = slices.Insert(m.Warnings, 0, hint)
 	}
 	return p.end(m, &m.Answer, matchSummary(m.Items))
-}
-
-// hintForText returns why a text may have found nothing, "" if it looks as intended.
-func hintForText(text string) string {
-	_, isUID := graph.ParseUID(text)
-	switch {
-	case isUID:
-		return ""
-	case strings.Contains(text, "/"):
-		return "the text is compared with single ids, not with paths; ls and show take a path or an address"
-	case strings.ContainsAny(text, "*?[") || strings.HasPrefix(text, "%") || strings.HasSuffix(text, "%"):
-		return "the text has no wildcards, and may be anywhere in a name: give .pdf, not *.pdf"
-	}
-	return ""
 }
 
 // getting returns the command that writes the wanted file of an item, exports the item, or shows a current tool.

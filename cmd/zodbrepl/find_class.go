@@ -46,6 +46,10 @@ func findClass(ctx context.Context, o *findOptions, out *ui.Console) error {
 	if err != nil {
 		return err
 	}
+	if uses.Total.Records == 0 && strings.HasSuffix(name.Text, "Error") {
+		uses.Warn("%s looks like the name of an exception; give the line of the log that names the missing class "+
+			"or module", name.Text)
+	}
 	return render.ReportAnswer(out, uses, &uses.Answer, func(w io.Writer, t *ui.Table) { printClassUses(w, t, uses) })
 }
 
@@ -86,6 +90,8 @@ func classSummary(uses classes.Uses) string {
 	which := "a class whose name begins with " + uses.Text
 	if uses.IsWhole {
 		which = "the class or module " + uses.Text
+	} else if len(uses.Classes) > 0 && !strings.HasPrefix(uses.Classes[0].Class, uses.Text) {
+		which = "a class named " + uses.Text
 	}
 
 	records := fault.Count(uses.Total.Records, "record")

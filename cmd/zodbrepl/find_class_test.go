@@ -22,6 +22,8 @@ func TestTheUsesOfAClassAreCountedUntilNoneIsLeft(t *testing.T) {
 	require.Contains(t, s.run(0, "find --class addon. /docs/a.pdf"),
 		"0 records with the class or module addon\noutside /docs/a.pdf: 1 record\n")
 	require.Contains(t, s.run(0, "find --class imark"), "similar name, such as:\n  addon.IMark")
+	require.Contains(t, s.run(0, "find --class Item"), "records with a class named Item\n")
+	require.Contains(t, s.run(0, "find --class ZODB.POSException.StateLoadError"), "the name of an exception")
 	for _, line := range []string{"find --class addon", "find --class none", "find --class addon /docs"} {
 		require.NoError(t, checkJSON("find", []byte(s.run(0, line+" --json"))), line)
 	}

@@ -61,6 +61,9 @@ func TestTheCommandsThatFindPrintsGetTheirItems(t *testing.T) {
 	require.Len(t, m.Items, 1)
 	require.Equal(t, strings.TrimSpace(commands[0]), m.Items[0].Command)
 
+	earlier := s.g.LastTID().String()
+	s.store(graphtest.Item(pageOID))
+	require.Regexp(t, "zodbrepl dump --path /docs/page --at "+earlier, s.run(0, "find ete /docs --at "+earlier))
 }
 
 // merged returns both outputs of a command in the order in which it has written them.
@@ -85,7 +88,11 @@ func TestFindExplainsATextThatCannotMatch(t *testing.T) {
 	s := newContentSite(t, "directory")
 	require.Contains(t, s.run(0, "find *.pdf"), "0 items found\nnote: the text has no wildcards")
 	require.Contains(t, s.run(0, "find docs/a.pdf"), "not with paths")
-	require.NotContains(t, s.run(0, "find missing"), "note:")
+	require.NotContains(t, s.run(0, "find missing.pdf"), "note: the text")
+	require.Contains(t, s.run(0, "find acme.shop"), "give --class")
+	require.Contains(t, s.run(0, "find mueller"), "give muller, not mueller")
+	require.Contains(t, s.run(0, "find resolveuid/"+strings.Repeat("a", 31)), "32 digits, and this one has 31")
+	require.Contains(t, hintForText("lease 2025"), "try one word")
 	require.Contains(t, s.run(1, "find annual report"), "a text with spaces needs quotes")
 	require.Contains(t, s.run(2, "find /docs page"), "TEXT comes before PATH")
 

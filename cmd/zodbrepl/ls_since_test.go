@@ -49,6 +49,16 @@ func TestTheChangesOfAPeriodHaveCommandsThatWork(t *testing.T) {
 		require.Len(t, l.Changed[0].Commands, 1, line)
 	}
 	require.Contains(t, s.run(0, "ls --since "+first+" -f "+s.data), "the list is complete only from there")
+	require.Regexp(t, "show --path /docs/page .* --at "+edit, s.run(0, "ls --since "+first+" --at "+edit))
+
+	last := s.g.LastTID().String()
+	s.store(graphtest.SmallTree(docsOID, "b", added, "c", pageOID), graphtest.Item(pageOID, "title", "Third"))
+	require.Regexp(t, `(?s)\n  moved from .*\n  changed and moved from /docs/page `, s.run(0, "ls --since "+last))
+}
+
+func TestAMistakenCommandLineAboutContentGetsTheRightOne(t *testing.T) {
+	s := newContentSite(t, "directory")
+	require.Contains(t, s.run(2, "dump /docs/page page.html"), "zodbrepl dump -o page.html /docs/page")
 }
 
 func TestAPeriodWithoutTransactionsHasAClearAnswer(t *testing.T) {

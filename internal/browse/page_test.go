@@ -1,6 +1,7 @@
 package browse_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/internal/browse"
 	. "zodbrepl/internal/browse/browsetest"
+	"zodbrepl/internal/browse/graph/graphtest"
 	"zodbrepl/internal/fault"
 )
 
@@ -77,12 +79,11 @@ func TestBlocksThatAreLeftOutMakeThePageIncomplete(t *testing.T) {
 		reason string
 		code   int
 	}{
-		"a huge string":    {strings.Repeat("x", 17<<20), "larger than 16 MiB", 1},
-		"a shared value":   {doubling, "larger than 16 MiB", 1},
-		"a cycle":          {Raw("]q\x05(h\x05h\x05e"), "nested more than 200 times", 1},
-		"an instance":      {PDF, "JSON does not have", 1},
-		"a number as key":  {Dict{1, "one"}, "JSON does not have", 1},
-		"a missing object": {Free, "is missing", 4},
+		"a huge string":                      {strings.Repeat("x", 17<<20), "larger than 16 MiB", 1},
+		"a shared value":                     {doubling, "larger than 16 MiB", 1},
+		"a cycle":                            {Raw("]q\x05(h\x05h\x05e"), "nested more than 200 times", 1},
+		"a missing object after an instance": {Tuple{PDF, Free}, "is missing", 4},
+		"a missing object":                   {Free, "is missing", 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := NewSite(t)
@@ -101,6 +102,42 @@ func TestBlocksThatAreLeftOutMakeThePageIncomplete(t *testing.T) {
 			require.Empty(t, files)
 		})
 	}
+}
+
+func TestAValueThatJSONLacksLeavesAPageComplete(t *testing.T) {
+	for name, test := range map[string]struct {
+		value      any
+		text, note string
+	}{
+		"a time":          {graphtest.Instance("DateTime.DateTime\nDateTime", Tuple{1, 0, "UTC"}), "", ""},
+		"a number as key": {Dict{1, "Row one"}, "Row one", ""},
+		"a set":           {Raw("cbuiltins\nset\n]U\x05A taga\x85R"), "A tag", ""},
+		"an instance":     {PDF, "", "some text of the page may be left out"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := NewSite(t)
+			s.Store("", Item(Page, "blocks_layout", Dict{"items", Tuple{"a"}},
+				"blocks", Dict{"a", Dict{"@type", "other", "more", test.value}}))
+
+			o, err := browse.Show(t.Context(), s.Ask("/Plone/news/page"))
+			require.NoError(t, err)
+			require.NoError(t, o.Err())
+			require.Equal(t, "[other]"+test.text, strings.Join(o.Paragraphs, ""))
+			require.Equal(t, test.note != "", len(o.Warnings) > 0, o.Warnings)
+			require.Contains(t, strings.Join(o.Warnings, ""), test.note)
+
+			_, _, err = s.Dump("/Plone/news/page", "")
+			require.ErrorContains(t, err, "JSON does not have")
+		})
+	}
+}
+
+func TestAPageWithoutTextSaysSo(t *testing.T) {
+	s := NewSite(t)
+	s.Store("", Item(Page, "portal_type", "Document", "_plone.uuid", "a", "text", nil))
+	_, _, err := s.Dump("/Plone/news/page", "")
+	require.ErrorContains(t, err, "it has no file, and its text is empty")
+	require.NotContains(t, fmt.Sprint(fault.Advice(err)), "_plone.uuid")
 }
 
 func TestALongDescriptionIsShownWholeAndOnce(t *testing.T) {

@@ -2,6 +2,7 @@ package browse
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"zodbrepl/internal/browse/content"
@@ -63,10 +64,19 @@ func Show(ctx context.Context, r Request) (o Object, err error) {
 
 		var err error
 		o.Paragraphs, err = c.PageText()
-		o.AddProblem(o.Path, err)
+		o.NotePageText(o.Path, err)
 		return nil
 	})
 	return o, err
+}
+
+// NotePageText reports an error of content.Item.PageText. A healthy page gets only a note.
+func (a *Answer) NotePageText(path string, err error) {
+	if errors.Is(err, content.ErrNotJSON) {
+		a.Warn("%v", err)
+	} else {
+		a.AddProblem(path, err)
+	}
 }
 
 // Describe sets the item with the sizes of its blobs. It returns nil if the object cannot be read.

@@ -279,7 +279,7 @@ func TestGarbageIsUnknownIfAnObjectInUseCannotBeRead(t *testing.T) {
 func TestANameWithoutAMatchGetsSimilarClasses(t *testing.T) {
 	s := newAddonSite(t)
 	for name, want := range map[string][]string{
-		"IMarker":        {"addon.interfaces.IMarker"},
+		"IMark":          {"addon.interfaces.IMarker"},
 		"addon.IMarker":  {"addon.interfaces.IMarker"},
 		"Addon.Content":  {"addon.content.Form"},
 		"addon.cont.":    {"addon.content.Form"},
@@ -291,6 +291,7 @@ func TestANameWithoutAMatchGetsSimilarClasses(t *testing.T) {
 		assert.Equal(t, want, uses.Similar, name)
 	}
 	assert.Empty(t, findClass(s, "addon.content", "").Similar)
+	assert.Equal(t, findClass(s, "addon.interfaces.IMarker", "").Total, findClass(s, "IMarker", "").Total)
 }
 
 func TestTheCountIsCompletePastTheLimitOfTheRows(t *testing.T) {

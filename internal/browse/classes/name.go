@@ -23,9 +23,10 @@ type form struct {
 	isWhole bool
 }
 
-// forms are tried in turn. The messages are those of Python, zope.interface and ZODB.
+// forms are tried in turn. The messages are those of Python, zope.interface, Zope and ZODB.
 var forms = []form{
 	{`^M$`, false},
+	{`import class 'C' from module 'M'`, true},
 	{`module 'M' has no attribute 'C'`, true},
 	{`get attribute 'C' on <module 'M'`, true},
 	{`cannot import name 'C' from 'M'`, true},
@@ -33,6 +34,7 @@ var forms = []form{
 	{`<(?:class|type|ExtensionClass) 'M'`, true},
 	{`<(?:\w*InterfaceClass|SchemaClass|implementedBy|class|(?:persistent )?broken) M`, true},
 	{`<M (?:object|instance)\b`, true},
+	{`type object 'M' has no attribute`, true},
 	{`^\(\s*u?'M',\s*u?'C'\s*\)$`, true},
 	{`^M(?:\s+|:)C$`, false},
 }
@@ -70,11 +72,16 @@ func (f form) read(text string) Name {
 	return Name{Text: strings.Trim(name, ".*"), IsWhole: f.isWhole || endsPart}
 }
 
-// matches reports whether the name selects a class with this dotted name.
+// matches reports whether the name selects a class with this dotted name. A name without a dot also selects the
+// classes that have it in any module: some messages have no more than that.
 func (n Name) matches(class []byte) bool {
 	size := len(n.Text)
-	if len(class) < size || string(class[:size]) != n.Text {
+	if len(class) < size {
 		return false
+	}
+	if string(class[:size]) != n.Text {
+		dot := len(class) - size - 1
+		return dot >= 0 && class[dot] == '.' && string(class[dot+1:]) == n.Text && !strings.Contains(n.Text, ".")
 	}
 	return !n.IsWhole || len(class) == size || class[size] == '.'
 }

@@ -18,11 +18,14 @@ func TestANameIsReadAsPeoplePasteIt(t *testing.T) {
 			"(u'a.b', u'C')",
 			"AttributeError: module 'a.b' has no attribute 'C': 12", `<persistent broken a.b.C instance b'\x00\x2a'>`,
 			"<broken a.b.C instance>", "<a.b.C object at 0x7f>", "<class a.b.C at 0x7f>",
+			"WARNING:OFS.Uninstalled:Could not import class 'C' from module 'a.b'",
+			"Could not import class 'C' from module 'a.b'\nTraceback:\n  ...\nImportError: No module named a",
 			"Can't get attribute 'C' on <module 'a.b' from '/srv/a/b.py'>",
 			"ImportError: cannot import name 'C' from 'a.b' (/srv/a/b.py)",
 			"PicklingError: Can't pickle <class 'a.b.C'>: import of module 'a.b' failed"},
 		{"a.b", true}: {"a.b.", "a.b.*", "No module named 'a.b'", "ImportError: No module named a.b",
 			"ModuleNotFoundError: No module named 'a.b': 14", "No module named 'a.b'; 'a' is not a package"},
+		{"C", true}:       {"AttributeError: type object 'C' has no attribute '__iro__'"},
 		{"Bücher", false}: {"Bücher"},
 	} {
 		for _, typed := range all {

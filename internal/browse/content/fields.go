@@ -64,6 +64,14 @@ func (it *Item) OtherTexts() (names []string) {
 	return names
 }
 
+// HasEmptyText reports whether the item is a page of Plone in which nobody has written more than a title.
+func (it *Item) HasEmptyText() bool {
+	text, hasText := it.Item("text")
+	_, hasBlocks := it.Item(blocksField)
+	isPage := hasText && text.V == nil || !hasText && (hasBlocks || it.Type() == "Document")
+	return it.isOfPlone() && isPage && it.OtherTexts() == nil
+}
+
 // minSentence is how many words, or letters of a script without spaces, distinguish a text from a name.
 const minSentence = 3
 

@@ -3,8 +3,10 @@ package content
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"zodbrepl/filestorage/objects"
@@ -22,34 +24,42 @@ const (
 var errTooLarge = fmt.Errorf("the blocks are larger than %d MiB, or nested more than %d times", maxJSON>>20,
 	maxJSONDepth)
 
+// ErrNotJSON is the error about an intact value in the blocks of a page, such as an instance of a class.
+var ErrNotJSON = errors.New("the blocks have a value that JSON does not have")
+
 // writeJSON writes a value completely, or not at all.
 func writeJSON(w *graph.Walk, to io.Writer, x graph.Value) error {
-	text, err := encodeJSON(w, x)
-	if err != nil {
-		return err
+	e := &encoder{walk: w}
+	e.value(x, 0)
+	if e.err != nil {
+		return e.err
 	}
-	_, err = to.Write(append(text, '\n'))
+	_, err := to.Write(append(e.b, '\n'))
 	return err
 }
 
-// encodeJSON encodes a value of dicts, lists and scalars, also of persistent ones. The result is valid JSON also with
-// an error, which is about the first value that it leaves out.
-func encodeJSON(w *graph.Walk, x graph.Value) ([]byte, error) {
-	e := &encoder{walk: w}
-	e.value(x, 0)
-	return e.b, e.err
-}
-
+// encoder encodes a value of dicts, lists and scalars, also of persistent ones. b is valid JSON also with an error,
+// which is about a value that it leaves out.
 type encoder struct {
 	walk *graph.Walk
-	b    []byte
-	err  error
-	gaps int
+	// isForText: only the strings count. A set becomes a list, a key a string, and a time null.
+	isForText bool
+	b         []byte
+	err       error
+	gaps      int
 }
 
 func (e *encoder) leaveOut(why error) {
-	e.err = cmp.Or(e.err, why)
+	e.err = worse(e.err, why)
 	e.gaps++
+}
+
+// worse returns the first error, unless that is only ErrNotJSON and the second is more.
+func worse(first, second error) error {
+	if errors.Is(first, ErrNotJSON) && !errors.Is(second, ErrNotJSON) {
+		return cmp.Or(second, first)
+	}
+	return cmp.Or(first, second)
 }
 
 // hasRoom reports whether a further element or entry is written.
@@ -78,15 +88,22 @@ func (e *encoder) encode(x graph.Value, depth int) error {
 
 	switch v := x.V.(type) {
 	case nil, bool, int64, float64:
-		return e.scalar(v)
+		if e.scalar(v) == nil { // JSON has no NaN
+			return nil
+		}
 	case string, *pickle.Long:
 		return e.text(x)
 	case pickle.Tuple:
 		e.list(x, v, depth)
 		return nil
 	case *pickle.Object:
-		if v.Class == "list" {
-			e.list(x, v.Elements, depth)
+		time, _ := timeOf(v)
+		if e.isForText && time != "" {
+			return e.scalar(nil)
+		}
+		isSet := strings.HasSuffix("."+string(v.Class), ".set")
+		if v.Class == "list" || e.isForText && isSet {
+			e.list(x, slices.Concat(v.Args, v.Elements), depth)
 			if v.Dropped > 0 {
 				e.leaveOut(fmt.Errorf("a list in the blocks has %d more elements than can be read", v.Dropped))
 			}
@@ -103,7 +120,7 @@ func (e *encoder) encode(x graph.Value, depth int) error {
 }
 
 func notJSON(x graph.Value) error {
-	return fmt.Errorf("the blocks have a value that JSON does not have: %.100s", Format(x, nil))
+	return fmt.Errorf("%w: %.100s", ErrNotJSON, Format(x, nil))
 }
 
 func (e *encoder) scalar(v any) error {
@@ -126,6 +143,17 @@ func (e *encoder) text(x graph.Value) error {
 		return err
 	}
 	return e.scalar(text)
+}
+
+func (e *encoder) key(x graph.Value) error {
+	_, isString := x.Size()
+	switch {
+	case isString:
+		return e.text(x)
+	case e.isForText:
+		return e.scalar(Format(x, nil))
+	}
+	return fmt.Errorf("%w: the key %.100s", ErrNotJSON, Format(x, nil))
 }
 
 // wholeText returns a value that has a Size as UTF-8, however long it is.
@@ -182,7 +210,7 @@ func (e *encoder) dict(x graph.Value, depth int) {
 			e.b = append(e.b, ',')
 		}
 
-		err := e.text(v.Part(key))
+		err := e.key(v.Part(key))
 		if err != nil {
 			e.leaveOut(err)
 			e.b = e.b[:end]

@@ -3,6 +3,7 @@ package content
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"html"
 	"slices"
@@ -97,7 +98,10 @@ func (it *Item) PageText() ([]string, error) {
 	}}
 	p.blocks(blocks, layout)
 
-	err := cmp.Or(errOfBlocks, errOfLayout, errOfField)
+	err := worse(worse(errOfBlocks, errOfLayout), errOfField)
+	if errors.Is(err, ErrNotJSON) {
+		return p.paragraphs, fmt.Errorf("some text of the page may be left out: %w", err)
+	}
 	if err != nil {
 		return p.paragraphs, fmt.Errorf("some text of the page is left out: %w", err)
 	}
@@ -122,7 +126,9 @@ func (it *Item) PageAsHTML() (File, error) {
 // decode returns as much as possible of an attribute that is a dict, or a string of JSON.
 func (it *Item) decode(name string) (map[string]any, error) {
 	x, _ := it.Item(name)
-	text, leftOut := encodeJSON(it.walk.Aside(), x)
+	e := &encoder{walk: it.walk.Aside(), isForText: true}
+	e.value(x, 0)
+	text, leftOut := e.b, e.err
 
 	var inner string
 	if json.Unmarshal(text, &inner) == nil && inner != "" {

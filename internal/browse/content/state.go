@@ -27,7 +27,7 @@ func (it *Item) State(digests map[string]uint64, other *statediff.State) *stated
 	aside.used = map[filestorage.OID]filestorage.TID{}
 
 	r := stateReader{item: &aside, left: maxState, known: map[string]*statediff.Attribute{},
-		isInShare: map[filestorage.OID]bool{}}
+		isInShare: map[filestorage.OID]bool{}, ofFiles: it.used}
 	r.remember(other)
 	for _, a := range it.Attributes {
 		addParts(r.isInShare, a)
@@ -49,9 +49,10 @@ func (it *Item) State(digests map[string]uint64, other *statediff.State) *stated
 type stateReader struct {
 	item      *Item
 	state     statediff.State
-	left      int                             // of maxState
-	known     map[string]*statediff.Attribute // of another revision; nil for a name that repeats
-	isInShare map[filestorage.OID]bool        // the parts of all attributes, without the holders of members
+	left      int                                 // of maxState
+	known     map[string]*statediff.Attribute     // of another revision; nil for a name that repeats
+	isInShare map[filestorage.OID]bool            // the parts of all attributes, without the holders of members
+	ofFiles   map[filestorage.OID]filestorage.TID // the objects of files; without Zope, they may be members too
 }
 
 func (r *stateReader) remember(other *statediff.State) {
@@ -102,6 +103,8 @@ func summaryOf(name string) string {
 		return "image scales"
 	case isIncidental(name) && strings.Contains(name, "lock"):
 		return "a lock"
+	case name == "_mt_index", name == annotation("plone.folder.ordered.pos"): // _tree and the order show the change
+		return "an index of the items"
 	}
 	return ""
 }
@@ -129,7 +132,7 @@ func (r *stateReader) copier(a Attribute, limit int) *copier {
 
 	isPart := func(oid filestorage.OID) bool {
 		isHolder := oid != self && r.item.parts.Has(oid) && !r.isInShare[oid]
-		return parts[oid] || isHolder
+		return parts[oid] || isHolder || r.ofFiles[oid] != 0
 	}
 	hasUnread := slices.ContainsFunc(a.shares, func(s *graph.Share) bool { return s.Unread != nil })
 	return &copier{item: r.item, isPart: isPart, hasUnread: hasUnread, left: limit,

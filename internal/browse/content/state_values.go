@@ -225,7 +225,7 @@ func short(name string) string {
 
 func (c *copier) object(x graph.Value, o *pickle.Object) statediff.Value {
 	if text, _ := timeOf(o); text != "" {
-		return statediff.Value{Text: Format(x, nil), Exact: exactTime(x, o), Content: digestOf(x)}
+		return statediff.Value{Text: timeText(x, o), Exact: exactTime(x, o), Content: digestOf(x)}
 	}
 	if o.Dropped > 0 {
 		v := unread(fmt.Errorf("too large to compare: a list has %d elements", len(o.Elements)+o.Dropped))
@@ -267,22 +267,6 @@ func (c *copier) composed(x graph.Value, o *pickle.Object) statediff.Value {
 		add("(state)", o.State)
 	}
 	return v
-}
-
-// exactTime returns a time with its microseconds and its zone.
-func exactTime(x graph.Value, o *pickle.Object) string {
-	instant, isOfZope := instantOf(o)
-	if state, _ := o.State.(pickle.Tuple); isOfZope && len(state) == 3 {
-		return instant.UTC().Format("2006-01-02 15:04:05.000000 MST") + ", zone " + Format(x.Part(state[2]), nil)
-	} else if isOfZope {
-		return instant.UTC().Format("2006-01-02 15:04:05.000000 MST")
-	}
-
-	b, _ := o.Args[0].(string)
-	if len(b) != 10 {
-		return ""
-	}
-	return fmt.Sprintf("%s and %d microseconds", Format(x, nil), int(b[7])<<16|int(b[8])<<8|int(b[9]))
 }
 
 func (c *copier) elements(in graph.Value, values []any) (all []statediff.Entry) {

@@ -39,6 +39,9 @@ func (d *dump) choose(ctx context.Context, c *content.Item) (f content.File, isF
 		return f, false, fault.New(nil, "%s", d.Name()).Because(c.Unread).Keeping("nothing was written")
 	case c.Files == nil && d.isFolder(ctx, c):
 		return f, false, fault.New(fault.Usage, "%s is a folder", d.Name()).Remedy("name a new directory with -o")
+	case len(files) == 0 && c.HasEmptyText():
+		return f, false, fault.New(nil, "cannot dump %s: it has no file, and its text is empty", d.Name()).
+			Keeping("nothing was written").Remedy("show --history --diff lists what it had before")
 	case len(files) == 0:
 		return f, false, d.noFile(c, "it does not have "+d.wanted())
 	case !isFile:
@@ -96,8 +99,9 @@ func isOfKind(f content.File, mediaType string) bool {
 
 func (d *dump) pageAsHTML(c *content.Item) content.File {
 	f, err := c.PageAsHTML()
-	d.AddProblem(d.Name(), err)
-	d.Warn("the page stores blocks, so the HTML has only their text; -o NAME.json writes the blocks themselves")
+	d.NotePageText(d.Name(), err)
+	d.Warn("the page stores blocks, so the HTML has only their text, without links, images and formatting; " +
+		"-o NAME.json writes the whole blocks, which can be put back")
 	return f
 }
 
@@ -121,8 +125,8 @@ func mainFile(c *content.Item) (_ content.File, ok bool) {
 // warnOfTheRest names what an item has besides the one file that is written.
 func (d *dump) warnOfTheRest(ctx context.Context, c *content.Item, f content.File) {
 	if content.MediaTypeOf(d.extension) != "" && f.Extension() != "" && !f.HasExtension(d.extension) {
-		d.Warn("the item has no such file: despite its name, %s is of the type %s", filepath.Base(d.Output),
-			f.Extension())
+		d.Warn("the item has no %s file, and dump does not convert: rename %s so that it ends in %s", d.extension,
+			filepath.Base(d.Output), f.Extension())
 	}
 	for _, other := range filledFiles(c.AllFiles()) {
 		if other.Field != f.Field {

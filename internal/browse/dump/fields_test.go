@@ -131,19 +131,19 @@ func TestTheExtensionOfTheOutputSelectsAFile(t *testing.T) {
 		state              Dict
 		output, want, note string
 	}{
-		{blocks, "page.html", asHTML, "-o NAME.json writes the blocks"},
+		{blocks, "page.html", asHTML, "-o NAME.json writes the whole blocks"},
 		{folderish(blocks), "page.HTM", asHTML, "it also has items in it"},
 		{append(Dict{"text", empty}, blocks...), "page.html", asHTML, "it also has --field image"},
 		{folderish(blocks), "page.json", `{"blocks":`, "it also has items in it"},
-		{folderish(blocks), "page.txt", `{"blocks":`, "despite its name, page.txt is of the type .json"},
+		{folderish(blocks), "page.txt", `{"blocks":`, "rename page.txt so that it ends in .json"},
 		{folderish(blocks), "backup.2026", directory, ""},
 		{folderish(blocks), "www.example.org", directory, ""},
 		{folderish(story), "page.html", "<p>one</p>", "it also has --field image"},
-		{story, "lead.jpg", "photo", "despite its name, lead.jpg is of the type .png"},
+		{story, "lead.jpg", "photo", "has no .jpg file, and dump does not convert"},
 		{append(Dict{"files", Tuple{attached}}, story...), "table.csv", "1,2", "it also has --field text"},
-		{folderish(Dict{"text", plain}), "page.html", "plain", "is of the type .txt"},
+		{folderish(Dict{"text", plain}), "page.html", "plain", "ends in .txt"},
 		{Dict{"body", plain, "photo", photo}, "a.png", "photo", "it also has --field body"},
-		{Dict{"file", attached, "text", plain}, "a.html", "1,2", "is of the type .csv"},
+		{Dict{"file", attached, "text", plain}, "a.html", "1,2", "ends in .csv"},
 		{folderish(Dict{"_md", Tuple{plain}}), "a.txt", directory, "a.txt is a directory"},
 	} {
 		s := NewSite(t)

@@ -9,6 +9,9 @@ import (
 // usualUID matches a UUID with or without its dashes.
 var usualUID = lazyPattern(`^(?i)(?:[0-9a-f]{32}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})$`)
 
+// linkInTag matches the address in a tag that was copied from the HTML of a page.
+var linkInTag = lazyPattern(`\b(?:href|src)=["']([^"']+)`)
+
 // uidViews are the views of Plone whose next name is a UID.
 var uidViews = []string{"resolveuid", "@@resolveuid", "resolveUid", "@resolveuid", "redirect-to-uuid",
 	"@@redirect-to-uuid"}
@@ -39,6 +42,9 @@ type link struct {
 
 func parseLink(text string) (_ link, ok bool) {
 	text = strings.TrimSpace(text)
+	if tag := linkInTag().FindStringSubmatch(text); tag != nil {
+		text = tag[1]
+	}
 	if usualUID().MatchString(text) {
 		return link{uid: normalUID(text)}, true
 	}

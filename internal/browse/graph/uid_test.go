@@ -14,7 +14,9 @@ func TestAUIDIsReadFromEachFormThatPeopleHave(t *testing.T) {
 	for _, text := range []string{uid, " " + strings.ToUpper(uid), "01234567-89ab-cdef-0123-456789ABCDEF",
 		"resolveuid/" + uid, "../../resolveuid/" + uid + "/", "/Plone/@@resolveuid/" + uid + "#top",
 		"/Plone/%40%40resolveuid/" + uid + "?a=/b", "https://example.com/++api++/resolveuid/" + uid,
-		"https://example.com/resolveuid/" + uid + "/@@images/image/large", "@@redirect-to-uuid/" + uid} {
+		"https://example.com/resolveuid/" + uid + "/@@images/image/large", "@@redirect-to-uuid/" + uid,
+		`<a href="../resolveuid/` + uid + `">`, `<a class="x" href="resolveuid/` + uid + `">a text?</a>`,
+		`<img src='../resolveuid/` + uid + `/@@images/image'>`} {
 		got, ok := graph.ParseUID(text)
 		require.Equal(t, []any{uid, true}, []any{got, ok}, text)
 	}

@@ -3,6 +3,7 @@ package inventory
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -49,7 +50,7 @@ type Match struct {
 }
 
 // maxMatches is how many current items Find lists, and how many deleted ones. It is a variable for tests.
-var maxMatches = 1000
+var maxMatches = 10_000
 
 // Find lists the items at or below the object of the request that have a text in their id, their title or the name of
 // a file, or as their UID. It finds the deleted ones as Removed does, but also those that went with their folder.
@@ -58,8 +59,6 @@ var maxMatches = 1000
 func Find(ctx context.Context, r browse.Request, q Query, each func(*browse.Answer, []Match) error) (
 	m Matches, err error) {
 	s := &finder{query: q, report: each}
-	s.current.kind = "current"
-	s.deleted.kind = "deleted"
 	s.removalWalk = newRemovalWalk(r, &m.Answer, s)
 	err = s.run(ctx)
 
@@ -69,6 +68,10 @@ func Find(ctx context.Context, r browse.Request, q Query, each func(*browse.Answ
 			m.Warn("%s was only moved then, and deleted later; find without a path lists its last state",
 				graph.Typable(item.Path))
 		}
+	}
+	if err == nil && m.Items == nil && !s.isZope {
+		m.Warn("without Zope, the items are the objects in mappings, BTrees and public attributes; " +
+			"objects in lists, and plain values, are not searched")
 	}
 	m.Since = s.end(ctx)
 	return m, err
@@ -85,7 +88,6 @@ type finder struct {
 
 // matchList has the matches of one kind in the file that is being read.
 type matchList struct {
-	kind    string
 	items   map[filestorage.OID]Match
 	earlier int // how many the files before had
 	isFull  bool
@@ -119,9 +121,11 @@ func (s *finder) see(ctx context.Context, item sighting) {
 
 func (s *finder) endFile(ctx context.Context) (more bool, err error) {
 	if s.round == 1 {
-		s.addCurrent(ctx)
+		unread := s.addCurrent(ctx)
 		s.candidates = candidates{}
+		s.noteLimit(s.current, fmt.Sprintf("current items are listed; up to %d more may match", unread+1))
 	}
+	s.noteLimit(s.deleted, "deleted items are listed")
 
 	found := slices.Concat(s.current.take(toolsLast), s.deleted.take(lastDeletionFirst))
 	if len(found) > 0 {
@@ -129,6 +133,14 @@ func (s *finder) endFile(ctx context.Context) (more bool, err error) {
 	}
 	s.reported = append(s.reported, found...)
 	return !s.deleted.isFull, err
+}
+
+// noteLimit says if a list has left out a match.
+func (s *finder) noteLimit(l matchList, which string) {
+	if l.isFull {
+		s.Answer.AddProblem("", fault.New(nil, "only %d of the %s", maxMatches, which).
+			Remedy("give a longer text, or the path of a folder after it"))
+	}
 }
 
 func toolsLast(a, b Match) int {
@@ -161,8 +173,6 @@ func (s *finder) add(ctx context.Context, l *matchList, item sighting) {
 
 	if l.earlier+len(l.items) == maxMatches {
 		l.isFull = true
-		s.Answer.AddProblem("", fault.New(nil, "only %d of the %s items are listed", maxMatches, l.kind).
-			Remedy("give a longer text, or the path of a folder after it"))
 		return
 	}
 

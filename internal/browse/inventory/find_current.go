@@ -52,11 +52,11 @@ func (s *finder) watch(o *graph.MapOptions, found *graph.Found) {
 }
 
 // addCurrent adds the candidates below the object of the request that match: Plone's content before all others, and
-// the outer ones first.
-func (s *finder) addCurrent(ctx context.Context) {
+// the outer ones first. It returns how many candidates the limit has left unread.
+func (s *finder) addCurrent(ctx context.Context) (unread int) {
 	c := &s.candidates
 	if c.top == nil || s.items == nil || !s.isSurveyed(c.top.OID) {
-		return
+		return 0
 	}
 
 	isBelow := s.items.Below(s.items.Slot(c.top.OID))
@@ -67,11 +67,13 @@ func (s *finder) addCurrent(ctx context.Context) {
 				continue
 			}
 			if s.current.isFull || ctx.Err() != nil {
-				return
+				unread++
+			} else {
+				s.addCandidate(ctx, slot)
 			}
-			s.addCandidate(ctx, slot)
 		}
 	}
+	return unread
 }
 
 func (s *finder) addCandidate(ctx context.Context, slot graph.Slot) {

@@ -3,6 +3,7 @@ package inventory
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"strings"
 
 	"zodbrepl/internal/browse/content"
@@ -13,13 +14,18 @@ import (
 
 // Query is what Find looks for.
 type Query struct {
-	text string // folded
-	uid  string // "": the text is neither a UID nor an address with one
+	text    string // folded
+	decoded string // text without the escapes of an address; "": it has none
+	uid     string // "": the text is neither a UID nor an address with one
 }
 
 // NewQuery returns the query for a text. ok is false if the text has nothing that is compared, such as only spaces.
 func NewQuery(text string) (q Query, ok bool) {
 	q.text = fold.Text(graph.Text(text))
+	decoded, err := url.PathUnescape(text)
+	if err == nil && decoded != text {
+		q.decoded = fold.Text(graph.Text(decoded))
+	}
 	q.uid, _ = graph.ParseUID(text)
 	return q, q.text != ""
 }
@@ -35,7 +41,10 @@ const (
 // titleAttributes are those in which content.Item looks for its title.
 var titleAttributes = []string{"title", "_title"}
 
-func (q Query) isIn(text string) bool { return text != "" && strings.Contains(fold.Text(text), q.text) }
+func (q Query) isIn(text string) bool {
+	folded := fold.Text(text)
+	return strings.Contains(folded, q.text) || q.decoded != "" && strings.Contains(folded, q.decoded)
+}
 
 // isInID is isIn for the name of a member, in which a slash is escaped.
 func (q Query) isInID(name string) bool {

@@ -62,6 +62,8 @@ func TestAnItemIsFoundByEachOfItsNamesBeforeAndAfterItsDeletion(t *testing.T) {
 	}{
 		"an id":              {"MÜLLER", "muller", inventory.InID, records(Item(it))},
 		"an id of Python 2":  {Raw("U\x06m\xfcller"), "Müller", inventory.InID, records(Item(it))},
+		"an address":         {"chef’s menu", "Chef%E2%80%99s%20menu", inventory.InID, records(Item(it))},
+		"a percent sign":     {"a%20b", "A%20B", inventory.InID, records(Item(it))},
 		"a title":            {"x", "müller", inventory.InTitle, records(Item(it, "title", "Frau Mu\u0308ller"))},
 		"a title in Latin-1": {"x", "muller", inventory.InTitle, records(Item(it, "title", Raw("U\x06M\xfcller")))},
 		"a title in UTF-8": {"x", "muller", inventory.InTitle,
@@ -194,7 +196,7 @@ func TestContentComesBeforeToolsAndNoLimitHidesTheDeletedItems(t *testing.T) {
 	s.Store("remover", SmallTree(NewsTree, "page", Page))
 	rows, m := findText(s, "a", "/Plone", OnlyFile)
 	require.Equal(t, []string{"/Plone/news/page", "/Plone/news/a.pdf deleted by remover"}, rows)
-	require.ErrorContains(t, m.Err(), "only 1 of the current items are listed")
+	require.ErrorContains(t, m.Err(), "only 1 of the current items are listed; up to 1 more may match")
 }
 
 func TestFindSaysWhatItCouldNotSearch(t *testing.T) {
@@ -208,6 +210,16 @@ func TestFindSaysWhatItCouldNotSearch(t *testing.T) {
 	require.ErrorIs(t, m.Err(), fault.Corrupt)
 	require.ErrorContains(t, m.Err(), "/Plone/news/a.pdf")
 	require.Contains(t, fmt.Sprint(m.Warnings), "/Plone/mounted is a mount point")
+}
+
+func TestWithoutZopeAnEmptyResultSaysWhatIsNoItem(t *testing.T) {
+	s := NewSite(t)
+	_, m := findText(s, "listed", "/", OnlyFile)
+	require.Empty(t, m.Warnings)
+
+	s.Store("", Mapping(0, "all", Tuple{Free}), Item(Free, "title", "Listed"))
+	_, m = findText(s, "listed", "/", OnlyFile)
+	require.Contains(t, fmt.Sprint(m.Warnings), "objects in lists")
 }
 
 func TestAMemberWithoutANameIsCurrent(t *testing.T) {

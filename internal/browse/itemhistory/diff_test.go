@@ -116,6 +116,9 @@ func TestEachKindOfChangeIsShown(t *testing.T) {
 			Object(b, "BTrees.IIBTree\nIISet", Tuple{Tuple{1, 2}, c}),
 			Object(c, "BTrees.IIBTree\nIISet", Tuple{Tuple{5, last}}))
 	}
+	inZone := func(zone string) Raw {
+		return Raw("cdatetime\ndatetime\n(U\x0a\x07\xe4\x01\x02\x15\x00\x00\x00\x00\x00" + zone + "tR")
+	}
 	newBlob := Object(PDFBlob, "ZODB.blob\nBlob", nil)
 
 	s := NewSite(t)
@@ -198,6 +201,20 @@ func TestEachKindOfChangeIsShown(t *testing.T) {
 			pageWith(volto("c", "c", words("kept"))...), []string{
 				`blocks[block 1, slate] | removed | {"@type": "slate", "value": "<p>gone</p>"}`,
 				`blocks[block 1, slate][(id)] | changed | "b" | "c"`}},
+		{"only new ids", pageWith(volto("a b", "a", words("A"), "b", words("B"))...),
+			pageWith(volto("c d", "c", words("A"), "d", words("B"))...),
+			[]string{"blocks[(id)] | changed | 2 blocks have a new id"}},
+		{"the first blocks", pageWith(), pageWith(volto("a", "a", Dict{"@type", "hr"})...),
+			[]string{`blocks | added | [{"@type": "hr"}]`}},
+		{"a tuple of one", pageWith("a", Tuple{}), pageWith("a", Tuple{"Anonymous"}),
+			[]string{`a | changed | () | ("Anonymous",)`}},
+		{"a time with its zone", pageWith("a", inZone("cpytz\n_UTC\n)R")),
+			pageWith("a", inZone("cpytz\n_p\n(U\x0dEurope/BerlinM\x10\x0eK\x00U\x03CETtR")),
+			[]string{"a | changed | 2020-01-02 21:00:00 UTC | 2020-01-02 21:00:00 CET (Europe/Berlin)"}},
+		{"compiled code", pageWith("a", "\x00\x01"), pageWith("a", "\x00\x02"),
+			[]string{"a | changed | binary data"}},
+		{"the index of a folder", pageWith("_mt_index", Dict{"a", 1, "b", 1}), pageWith("_mt_index", Dict{}),
+			[]string{"_mt_index | changed | an index of the items"}},
 		{"a page without a layout", pageWith("blocks", Dict{"p", words("one")}),
 			pageWith("blocks", Dict{"p", words("two")}),
 			[]string{"blocks[p][value] | changed | <p>[-one-]{+two+}</p>"}},
@@ -251,6 +268,17 @@ func TestValuesThatDifferAreNeverReportedAsTheSame(t *testing.T) {
 			require.True(t, d.Old != d.New || d.Segments != nil || d.Kind == statediff.Moved, described(all))
 		}
 	})
+}
+
+func TestWithoutZopeANewBlobIsNotTheSameValue(t *testing.T) {
+	s := NewSite(t)
+	blob := Object(Free+1, "ZODB.blob\nBlob", nil)
+	first := s.Store("", Mapping(0, "doc", Free), Item(Free, "scan", Free+1), blob)
+	s.Store("", blob)
+
+	all, _ := diffsOf(s, OnlyFile, Since(first), func(r *browse.Request) { r.Path = "/doc" })
+	require.Equal(t, []string{"scan | changed | file() | file() | new content was stored; its bytes are not compared"},
+		described(all[0].Diff.Differences))
 }
 
 func TestDifferencesCrossPacks(t *testing.T) {

@@ -204,7 +204,7 @@ func TestWithoutZopeAChangeIsListedOrANoteSaysWhereItMayBe(t *testing.T) {
 		edit   fixtures.Record
 		want   string
 	}{
-		"a name that Plone uses": {[]fixtures.Record{Item(it)}, Item(it, "version_id", 1), "/it [editor] [version_id]"},
+		"a name of Plone": {[]fixtures.Record{Item(it)}, Item(it, "version_id", 1), "/it [editor] [version_id]"},
 		"a deep part": {[]fixtures.Record{Item(it, "_rows", Tuple{a}), Mapping(a, "b", b), Mapping(b)},
 			Mapping(b, "c", 1), "/it [editor] [_rows]"},
 		"a part that may be another's": {[]fixtures.Record{Item(it, "_a", a), Item(a, "b", b), Item(b)},
@@ -231,7 +231,8 @@ func TestAnInterruptionAtAnyReadInventsNoEdit(t *testing.T) {
 	s.Store("author", Item(PageText, "value", "two"))
 
 	for checks := int64(0); ; checks++ {
-		l, err := List(EndingAfter(t, checks), s.Ask("", Since(after)), func(*Listing, []ChangedItem) error { return nil })
+		l, err := List(EndingAfter(t, checks), s.Ask("", Since(after)),
+			func(*Listing, []ChangedItem) error { return nil })
 		if err != nil || len(l.Changed) == 0 {
 			continue
 		}

@@ -137,6 +137,11 @@ func (c *comparison) strings(keys []string, before, after string) {
 		return
 	}
 
+	if strings.Contains(before, "\x00") && strings.Contains(after, "\x00") {
+		c.add(keys, Difference{Kind: Changed, Note: "binary data", hidesContent: true})
+		return
+	}
+
 	d := Difference{Kind: Changed}
 	if norm.NFC.String(before) == norm.NFC.String(after) {
 		d.Note = "only the normal form of Unicode differs"

@@ -71,6 +71,9 @@ func (f *formatter) entries(v *Value) {
 		}
 		f.value(e.Value)
 	}
+	if v.Class == "tuple" && len(v.Entries) == 1 {
+		f.WriteString(",")
+	}
 	f.WriteString(end)
 }
 
@@ -85,7 +88,7 @@ func brackets(v *Value) (begin, end string) {
 	switch {
 	case v.Class == "tuple":
 		return "(", ")"
-	case v.Class == "list":
+	case v.Class == "list", v.Class == "dict" && v.Shape == List: // the second are arranged blocks
 		return "[", "]"
 	case v.Class == "dict":
 		return "{", "}"

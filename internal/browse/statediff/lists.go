@@ -162,7 +162,11 @@ func (c *comparison) elements(keys []string, before, after []Entry) {
 		}
 	}
 
-	for _, j := range renamed { // last, because a client may give each block a new id
+	if len(renamed) > 1 { // a client may give each block a new id
+		note := fmt.Sprintf("%d blocks have a new id", len(renamed))
+		c.add(with(keys, "(id)"), Difference{Kind: Changed, Note: note})
+	} else if renamed != nil {
+		j := renamed[0]
 		c.add(with(with(keys, place(after, j)), "(id)"), Difference{Kind: Changed,
 			Old: fmt.Sprintf("%.200q", before[p.source[j]].ID), New: fmt.Sprintf("%.200q", after[j].ID)})
 	}

@@ -48,6 +48,12 @@ func (l CommandLine) corrected(v *Values) string {
 			advice = cmp.Or(advice, "give it with --"+name)
 		}
 	}
+	hasOutput := slices.ContainsFunc(options, func(o typedOption) bool { return o.name == "output" || o.name == "o" })
+	if n == 1 && len(arguments) == 2 && FindFlag(v.flags, "output") != nil && !hasOutput && advice == "" {
+		words = append(words, "-o", arguments[1])
+		arguments = arguments[:1]
+		advice = "give the output with -o"
+	}
 	if advice == "" || !l.Command.Takes(len(arguments)) {
 		return ""
 	}

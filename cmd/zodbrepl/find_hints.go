@@ -1,0 +1,38 @@
+package main
+
+import (
+	"fmt"
+	"path"
+	"strings"
+
+	"zodbrepl/internal/browse/content"
+	"zodbrepl/internal/browse/graph"
+)
+
+// uidDigits is the length of a UID that Plone has made.
+const uidDigits = 32
+
+// hintForText returns why a text may have found nothing, "" if it looks as intended.
+func hintForText(text string) string {
+	uid, isUID := graph.ParseUID(text)
+	lower := strings.ToLower(strings.TrimSpace(text))
+	withoutE := strings.NewReplacer("ae", "a", "oe", "o", "ue", "u").Replace(lower)
+
+	switch {
+	case isUID && len(uid) != uidDigits:
+		return fmt.Sprintf("a UID usually has %d digits, and this one has %d", uidDigits, len(uid))
+	case isUID:
+		return ""
+	case strings.Contains(text, "/"):
+		return "the text is compared with single ids, not with paths; ls and show take a path or an address"
+	case strings.ContainsAny(text, "*?[") || strings.HasPrefix(text, "%") || strings.HasSuffix(text, "%"):
+		return "the text has no wildcards, and may be anywhere in a name: give .pdf, not *.pdf"
+	case strings.Contains(lower, " "):
+		return "the text is compared as one piece; try one word of it"
+	case strings.LastIndex(lower, ".") > 0 && content.MediaTypeOf(path.Ext(lower)) == "":
+		return "the text is compared with the names of items; for the uses of a class or an add-on, give --class"
+	case withoutE != lower:
+		return fmt.Sprintf("an umlaut counts as its plain letter: for one, give %s, not %s", withoutE, lower)
+	}
+	return ""
+}
