@@ -14,16 +14,25 @@ import (
 // maxValues bounds each of the stack, the marks, the memo and the items of a machine.
 const maxValues = 1 << 19
 
+const highestProtocol = 5
+
 var (
 	errTooMany = fmt.Errorf("%w: it has more than %d values", ErrNotExamined, maxValues)
 	errStack   = errors.New("an opcode does not fit the values before it")
 )
 
-// value stands for a Python object, with only what a class or a reference may need of it.
+// value stands for a Python object, with only what a class or a reference may need of it. The compiler keeps a struct
+// of at most four fields in registers.
 type value struct {
-	kind     kind
-	noKey    bool   // a tuple that cannot be hashed
+	kind kind
+	detail
 	from, to uint32 // its text in the record, or its items in machine.kept; equal: none are known
+}
+
+// detail is what only one kind of value has.
+type detail struct {
+	noKey      bool  // a tuple that cannot be hashed
+	moduleSize uint8 // where the line feed is in the text of a global; 0: it must be searched for
 }
 
 type kind uint8
@@ -163,7 +172,8 @@ func (m *machine) argument(k kind, arg []byte, feeds int64) value {
 
 // sequence returns a tuple or a list. It keeps the items only if they may be a class or a reference.
 func (m *machine) sequence(k kind, items []value) value {
-	v := value{kind: k, noKey: k == isTuple && slices.ContainsFunc(items, value.isUnhashable)}
+	v := value{kind: k}
+	v.noKey = k == isTuple && slices.ContainsFunc(items, value.isUnhashable)
 	if len(items) == 0 || len(items) > 3 || items[0].kind == isScalar {
 		return v
 	}
@@ -217,7 +227,7 @@ func (m *machine) do(op byte, arg []byte) {
 		}
 	case pickle.OpProto:
 		m.protocol = arg[0]
-		m.require(m.protocol <= 5, errProtocol)
+		m.require(m.protocol <= highestProtocol, errProtocol)
 	case pickle.OpFrame:
 		m.require(pickle.Uint(arg) <= uint64(int64(len(m.data))-m.Offset()), pickle.ErrTruncated)
 	default:

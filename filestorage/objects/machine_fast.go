@@ -1,7 +1,9 @@
 package objects
 
 import (
+	"bytes"
 	"encoding/binary"
+	"math"
 
 	"zodbrepl/internal/zodb/pickle"
 )
@@ -13,9 +15,9 @@ var scalarSizes = [256]uint8{pickle.OpNone: 1, pickle.OpNewTrue: 1, pickle.OpNew
 // longestHeader is the most bytes that runUsual reads of an opcode before it knows its size.
 const longestHeader = 9
 
-// runUsual runs the opcodes of scalars, strings, marks and the memo, which are most of a real site's, in a loop
-// without calls. It stops before any other opcode, and before one that may fail. So it decides nothing: do has the
-// rules, and gives the same result without it.
+// runUsual runs the opcodes of scalars, strings, classes, marks and the memo, which are most of a real site's, in one
+// loop. It stops before any other opcode, and before one that may fail. So it decides nothing: do has the rules, and
+// gives the same result without it.
 func (m *machine) runUsual() {
 	data, stack, memo, marks := m.data, m.stack, m.memo, m.marks
 	start, floor := int(m.Offset()), m.floor()
@@ -54,6 +56,20 @@ loop:
 			floor = len(stack)
 			marks = append(marks, uint32(floor))
 			at++
+		case pickle.OpProto:
+			if b[1] > highestProtocol {
+				break loop
+			}
+			m.protocol = b[1]
+			at += 2
+		case pickle.OpGlobal:
+			class, ok := plainGlobal(data, at+1)
+			if !ok || len(m.named) >= maxValues {
+				break loop
+			}
+			stack = append(stack, class)
+			m.named = append(m.named, class)
+			at = int(class.to) + 1
 		case pickle.OpEmptyDict:
 			stack = append(stack, value{kind: isDict})
 			at++
@@ -71,6 +87,21 @@ loop:
 		m.stack, m.memo, m.marks = stack, memo, marks
 		m.Take(uint64(at - start))
 	}
+}
+
+// plainGlobal returns the value of the argument of OpGlobal that begins at a position. ok is false unless that is
+// whole, short and ASCII.
+func plainGlobal(data []byte, from int) (_ value, ok bool) {
+	rest := data[from:min(from+math.MaxUint8, len(data))]
+	module := bytes.IndexByte(rest, '\n')
+	name := bytes.IndexByte(rest[module+1:], '\n')
+	size := module + 1 + name
+	if name < 0 || !isASCII(rest[:size]) {
+		return value{}, false
+	}
+	class := value{kind: isGlobal, from: uint32(from), to: uint32(from + size)}
+	class.moduleSize = uint8(module)
+	return class, true
 }
 
 // number returns the number of one or four bytes after an opcode, but at most MaxRecord, and the size of both.

@@ -149,6 +149,11 @@ func (p *Parser) inflate() error {
 }
 
 func (m *machine) class(v value) Class {
+	if v.moduleSize > 0 {
+		text := m.text(v)
+		return Class{text[:v.moduleSize], text[v.moduleSize+1:]}
+	}
+
 	items := m.items(v)
 	switch {
 	case v.kind == isGlobal:
