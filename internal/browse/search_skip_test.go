@@ -255,6 +255,24 @@ func newNightly(t *testing.T, nights int) *past {
 	return p
 }
 
+func TestChangesAreFoundInTheChainsThatOnlyAnotherCopyHas(t *testing.T) {
+	p := newNightly(t, 12)
+	after := p.states[12].tid
+	changes := func(change ...func(*browse.Request)) period.Listing {
+		r := p.Ask("", append(change, Since(after))...)
+		l, err := period.List(t.Context(), r, func(*period.Listing, []period.ChangedItem) error { return nil })
+		require.NoError(t, err)
+		return l
+	}
+	whole := changes()
+	p.copyAndPrune(1, true)
+
+	require.Less(t, len(changes().Changed), len(whole.Changed))
+	require.NotZero(t, changes().Since)
+	require.Len(t, changes(p.withOthers).Changed, len(whole.Changed))
+	require.Zero(t, changes(p.withOthers).Since)
+}
+
 // fullBackups returns the paths of the files that begin the chains, the oldest first.
 func (p *past) fullBackups() (paths []string) {
 	for _, inc := range p.Increments() {
