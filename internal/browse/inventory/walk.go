@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/browse"
@@ -21,7 +20,7 @@ type removalWalk struct {
 	knownSince filestorage.TID
 	past       timeline.Past
 	known      knownItems
-	tops       []knownTop
+	folders    map[itemKey]knownFolder
 	isZope     bool
 	round      int // the number of the file that is being read, from 1 on
 	walkedFile
@@ -31,6 +30,7 @@ type removalWalk struct {
 type walkedFile struct {
 	file    *timeline.File
 	mayGoOn bool // an earlier file may follow
+	isFirst bool // no later file has the object of the request
 	visits  int64
 	// visited has for each item twice the end of the last view in which it was searched, plus 1 if it is new.
 	visited filestorage.Index
@@ -53,7 +53,7 @@ type removalListener interface {
 }
 
 func newRemovalWalk(r browse.Request, a *browse.Answer, listener removalListener) *removalWalk {
-	w := &removalWalk{Search: browse.NewSearch(r, a), listener: listener}
+	w := &removalWalk{Search: browse.NewSearch(r, a), listener: listener, folders: map[itemKey]knownFolder{}}
 	w.GoesOn = true
 	return w
 }
@@ -92,6 +92,7 @@ func (w *removalWalk) useFile(ctx context.Context, f *timeline.File, found *grap
 
 	w.round++
 	w.file = f
+	w.isFirst = found != nil
 	w.mayGoOn = (packedTo != 0 || !w.IsFound()) && (w.Repository != nil || w.Others != nil)
 	defer func() { w.walkedFile = walkedFile{} }() // its index and its Map take most of the memory
 
@@ -136,7 +137,6 @@ func (w *removalWalk) read(ctx context.Context, found *graph.Found) error {
 			top.departure = &departure{Item: top.Item, removal: found.Removal}
 		}
 		w.visit(ctx, top, w.round > 1, 0)
-		w.addTop(ctx, top)
 		if found.Path == "" || found.Path == "/" {
 			break
 		}
@@ -144,44 +144,9 @@ func (w *removalWalk) read(ctx context.Context, found *graph.Found) error {
 	}
 
 	if err == nil {
-		w.visitRenamedTops(ctx)
+		w.visitKnownFolders(ctx)
 	}
 	return err
-}
-
-// knownTop is an object to which the name of the request has led in some file.
-type knownTop struct {
-	browse.Item
-	key itemKey
-}
-
-// keyAt returns the key of an object of a view. ok is false if that cannot be read, or is not known.
-func (w *removalWalk) keyAt(ctx context.Context, v graph.View, oid filestorage.OID) (key itemKey, ok bool) {
-	x, err := v.Walk(ctx).Object(oid)
-	if err != nil {
-		return key, false
-	}
-	key, _, ok = w.recognize(v, x, false)
-	return key, ok
-}
-
-func (w *removalWalk) addTop(ctx context.Context, top sighting) {
-	key, ok := w.keyAt(ctx, top.view, top.OID)
-	if ok && !slices.ContainsFunc(w.tops, func(t knownTop) bool { return t.key == key }) {
-		w.tops = append(w.tops, knownTop{top.Item, key})
-	}
-}
-
-// visitRenamedTops searches the objects to which the name has led in later files, and does not lead in this one.
-func (w *removalWalk) visitRenamedTops(ctx context.Context) {
-	for _, top := range w.tops {
-		if _, isVisited := w.visited.Get(top.OID); isVisited || w.round == 1 {
-			continue
-		}
-		if key, ok := w.keyAt(ctx, w.file.View, top.OID); ok && key == top.key {
-			w.visit(ctx, sighting{Item: top.Item, view: w.file.View}, false, 0)
-		}
-	}
 }
 
 // isBeforePeriod reports whether a departure is known to be no later than Since.

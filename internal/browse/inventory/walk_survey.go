@@ -30,7 +30,8 @@ func (w *removalWalk) survey(ctx context.Context, found *graph.Found) (err error
 	}
 	o.Listing = func(slot graph.Slot, x graph.Value) {
 		hasChanged := x.Record().Prev != 0 && x.Record().TID > w.Since
-		w.isEventful[slot] = hasChanged || w.round == 1 && x.MayHaveUnlisted()
+		isFolder := w.notesFolders() && w.isZope && x.IsContainer()
+		w.isEventful[slot] = hasChanged || isFolder || w.round == 1 && x.MayHaveUnlisted()
 	}
 
 	if w.round == 1 {
@@ -45,6 +46,9 @@ func (w *removalWalk) survey(ctx context.Context, found *graph.Found) (err error
 		return cmp.Or(err, ctx.Err())
 	}
 
+	if w.notesFolders() {
+		w.markFolders()
+	}
 	w.spread(shared)
 	return ctx.Err()
 }

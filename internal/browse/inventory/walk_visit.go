@@ -71,7 +71,11 @@ func (w *removalWalk) visit(ctx context.Context, s sighting, mustBeKnown bool, d
 		mark++
 	}
 	w.visited.Set(s.OID, mark)
-	w.visitMembers(ctx, s, depth)
+	s.Path = w.lastPath(s)
+	hadMembers := w.visitMembers(ctx, s, depth)
+	if hadMembers || depth == 0 || w.isZope && s.state.IsContainer() { // without Zope, any item may be a container
+		w.noteFolder(s)
+	}
 }
 
 // examine reads the state of an item, and adds what the search knows of it.
@@ -96,8 +100,9 @@ func (w *removalWalk) examine(ctx context.Context, s *sighting) (err error) {
 	return nil
 }
 
-// visitMembers visits the members that an item has in its view, and those that it has lost before.
-func (w *removalWalk) visitMembers(ctx context.Context, folder sighting, depth int) {
+// visitMembers visits the members that an item has in its view, and those that it has lost before. It reports
+// whether there are any.
+func (w *removalWalk) visitMembers(ctx context.Context, folder sighting, depth int) (hadMembers bool) {
 	child := func(m graph.Member) browse.Item {
 		name := browse.NameOf(m)
 		return browse.Item{Name: name, Path: graph.Join(cmp.Or(folder.Path, w.Answer.Name()), name), OID: m.OID}
@@ -113,10 +118,11 @@ func (w *removalWalk) visitMembers(ctx context.Context, folder sighting, depth i
 		if err == nil && v.Contains(ctx, folder.OID, m, w.isZope) && !folder.isBelow(m.OID) {
 			member := sighting{Item: child(m), view: v, departure: folder.departure}
 			w.visit(ctx, member, w.round > 1 && !folder.isNew, depth+1)
+			hadMembers = true
 		}
 	}
 	if w.isZope && !folder.state.IsContainer() {
-		return
+		return hadMembers
 	}
 
 	for m, err := range v.FormerMembers(ctx, folder.OID, w.isZope, w.Since) {
@@ -124,8 +130,10 @@ func (w *removalWalk) visitMembers(ctx context.Context, folder sighting, depth i
 		if err == nil && m.View.Contains(ctx, folder.OID, m.Member, w.isZope) {
 			left := &departure{Item: child(m.Member), removal: &m.Removal}
 			w.visit(ctx, sighting{Item: left.Item, view: m.View, departure: left}, false, depth+1)
+			hadMembers = true
 		}
 	}
+	return hadMembers
 }
 
 // isBelow reports whether an item has departed with an object, or is that object.
