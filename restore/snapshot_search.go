@@ -135,7 +135,14 @@ func (s *chainSearch) enqueueOthers(ctx context.Context) {
 	}
 	for _, source := range s.Others.Open(ctx, besides) {
 		r := s.recoveryOf(source, Moment{})
-		if err := r.choose(ctx); err == nil {
+		var err error
+		if backend.RequireUnsealed(source) == nil {
+			err = r.choose(ctx)
+		} else { // its log shows whether the search needs it
+			r.catalog, err = catalog.Read(ctx, source, catalog.Options{})
+		}
+
+		if err == nil {
 			s.enqueue(r, r.catalog.Chains)
 		} else if !errors.Is(err, ErrMomentMissing) {
 			s.Others.Failed(source, err)
@@ -168,6 +175,10 @@ func (s *chainSearch) fromQueue(ctx context.Context) (*Snapshot, error) {
 			return nil, s.failure
 		}
 		from := s.copies[c.Copy]
+		if err := backend.RequireUnsealed(from.Source); err != nil {
+			s.leaveOut(c, err)
+			continue
+		}
 		if s.primary == nil && s.Beside == nil && s.Needs.AcceptsAnyCopy {
 			s.replaceSource(from)
 		}

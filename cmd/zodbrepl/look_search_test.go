@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -66,6 +67,7 @@ func TestASearchNamesTheOptionThatOpensACopy(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
 
+	spellingFirst := regexp.MustCompile(`(?s)spelling.*to read `)
 	for target, option := range map[string]string{
 		"targets: ['WRITE']":          "--key",
 		"targets: ['" + bucket + "']": "set AWS_ACCESS_KEY_ID",
@@ -76,7 +78,8 @@ func TestASearchNamesTheOptionThatOpensACopy(t *testing.T) {
 			"show /docs/a.pdf --history": 1, "show /docs --history": 0, "ls --deleted": 0, "find a.pdf": 0} {
 			out := s.run(code, line)
 			require.Contains(t, out, option, line)
-			require.NotRegexp(t, "spelling|with -r", out, line)
+			require.NotContains(t, out, "with -r", line)
+			require.Equal(t, code == 1, spellingFirst.MatchString(out), out)
 		}
 	}
 
@@ -87,6 +90,28 @@ func TestASearchNamesTheOptionThatOpensACopy(t *testing.T) {
 	require.NoError(t, os.RemoveAll("repo"))
 	require.NoError(t, os.Remove(s.data))
 	require.Contains(t, s.run(1, "dump /docs/page -o a"), "--key")
+}
+
+func TestASealedCopyIsReportedOnlyForAChainThatIsNeeded(t *testing.T) {
+	s := newContentSite(t, "encrypted directory")
+	for _, members := range [][]any{{"page", pageOID}, nil} {
+		s.store(graphtest.SmallTree(docsOID, members...))
+		s.run(0, "backup")
+		require.NoError(t, s.g.Pack(s.g.LastTID()))
+		s.run(0, "backup")
+	}
+	sealed := "targets: ['WRITE']\nscratch: " + t.TempDir()
+	s.configure(sealed)
+	for line, code := range map[string]int{"show /docs/typo": 1, "export /docs/typo -o a.zexp": 1, "ls --deleted": 0} {
+		require.NotContains(t, s.run(code, line), "key", line)
+	}
+
+	s.configure("scratch: " + t.TempDir())
+	s.run(0, "prune --keep-last 2")
+	s.configure(sealed)
+	require.NotContains(t, s.run(0, "show /docs/page"), "key")
+	require.Regexp(t, "note: [^\n]* was not searched [^\n]*--key", s.run(0, "ls --deleted"))
+	require.Contains(t, s.run(1, "show /docs/a.pdf"), "--key")
 }
 
 func TestASealedJournalIsUnknownOnlyIfItHasLaterTransactions(t *testing.T) {

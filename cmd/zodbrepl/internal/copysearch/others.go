@@ -24,6 +24,7 @@ type Others struct {
 	log    *slog.Logger
 
 	opened  []backend.Place
+	sealed  map[string]string // by their places, the names of the copies of which only the log can be read
 	unions  []*catalog.Union
 	notes   []string
 	steps   []fault.Step // that make the copies of the notes readable
@@ -38,13 +39,14 @@ func NewOthers(c *app.Common, log *slog.Logger) *Others { return &Others{common:
 // Open implements catalog.OtherCopies.
 func (o *Others) Open(ctx context.Context, besides backend.Source) []backend.Source {
 	o.notes, o.steps, o.failure = nil, nil, nil
+	o.sealed = map[string]string{}
 	copies := o.common.DB.OtherCopies(app.ShortPatience)
 	if copies == nil {
 		return nil
 	}
 
 	var same sameDatabase
-	var all []backend.Source
+	var all, sealed []backend.Source
 	if besides != nil && same.check(ctx, besides) == nil { // else the search reports it
 		all = append(all, besides)
 	}
@@ -58,14 +60,19 @@ func (o *Others) Open(ctx context.Context, besides backend.Source) []backend.Sou
 			}
 			err = same.check(ctx, place)
 		}
-		if err == nil {
+
+		switch {
+		case err == nil && backend.RequireUnsealed(place) != nil:
+			sealed = append(sealed, place)
+			o.sealed[place.String()] = where.Name
+		case err == nil:
 			all = append(all, place)
-		} else if !isMissing(err) {
+		case !isMissing(err):
 			o.note(where.Name, where.Name, err)
 		}
 	}
 	o.hasNone = besides == nil && all == nil
-	return o.mended(all)[first:]
+	return append(o.mended(all)[first:], sealed...)
 }
 
 // mended gives each copy the files of the others in place of damaged ones, under the rule of search.read.
@@ -97,23 +104,28 @@ func (o *Others) note(name, what string, err error) {
 
 // Failed implements catalog.OtherCopies.
 func (o *Others) Failed(source backend.Source, err error) {
+	if name, isSealed := o.sealed[source.String()]; isSealed {
+		o.note(name, name, err)
+		return
+	}
+
 	o.note(source.String(), "a part of "+source.String(), err)
 	if o.failure == nil {
 		o.failure = err
 	}
 }
 
-// Unsearched implements catalog.OtherCopies. The next steps follow the copies.
+// Unsearched implements catalog.OtherCopies. The last sentence has the next steps.
 func (o *Others) Unsearched() []string {
 	all := slices.Clone(o.notes)
 	for _, step := range o.steps {
-		all = append(all, strings.ReplaceAll(step.String(), "\n", "; "))
+		all[len(all)-1] += "; " + strings.ReplaceAll(step.String(), "\n", "; ")
 	}
 	return all
 }
 
 // Finish closes the copies, and records their damage. If the search has not found its object, Finish adds the copies
-// that were left out to that error. The object may be there, so the next step is to read them.
+// that were left out to that error. The object may be there, so the last step is to read them.
 func (o *Others) Finish(ctx context.Context, err error) error {
 	for _, union := range o.unions {
 		for _, damage := range union.Damage() {
@@ -128,9 +140,9 @@ func (o *Others) Finish(ctx context.Context, err error) error {
 		return err
 	}
 	if o.failure != nil { // the object may be in that chain, so its failure has the exit code
-		err = fault.New(o.failure, "%v", err).Keeping("%s", fault.Kept(err)).Remedy("%s", o.nextStep())
+		err = fault.New(o.failure, "%v", err).Keeping("%s", fault.Kept(err)).Remedy("%s", o.stepsAfter(err))
 	} else if o.steps != nil && !errors.Is(err, timeline.ErrNoObject) && !isMissing(err) { // those have their steps
-		err = fault.New(nil, "").Because(err).Remedy("%s", o.nextStep())
+		err = fault.New(nil, "").Because(err).Remedy("%s", o.stepsAfter(err))
 	}
 	for _, note := range o.notes {
 		err = fault.New(nil, "%s", note).Because(err)
@@ -138,9 +150,11 @@ func (o *Others) Finish(ctx context.Context, err error) error {
 	return err
 }
 
-func (o *Others) nextStep() (next fault.Step) {
-	for i, step := range o.steps {
-		if i > 0 {
+// stepsAfter returns the advice of an error, and then the steps that make the copies readable.
+func (o *Others) stepsAfter(err error) fault.Step {
+	next := fault.Advice(err)
+	for _, step := range o.steps {
+		if next.String() != "" {
 			step = fault.Stepf("%s\n%s", next, step)
 		}
 		next = step
@@ -155,12 +169,8 @@ type sameDatabase struct {
 	first *restore.Location // of the first copy that has backups
 }
 
-// check returns an error for a copy that cannot be searched, or is of another database than the earlier ones.
+// check returns an error for a copy whose log cannot be read, or that is of another database than the earlier ones.
 func (d *sameDatabase) check(ctx context.Context, source backend.Source) error {
-	if err := backend.RequireUnsealed(source); err != nil {
-		return err
-	}
-
 	l, err := restore.Locate(ctx, source, restore.Moment{})
 	isKnown := err == nil || l.Lineage != ""
 	if d.first != nil && isKnown && !d.first.Admits(l) {
