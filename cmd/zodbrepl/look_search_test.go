@@ -51,6 +51,16 @@ func TestAConfiguredExportNeedsNoBackupFirst(t *testing.T) {
 	}
 }
 
+func TestTheImportFormIsAtTheLaterPathThatWasGiven(t *testing.T) {
+	const application = filestorage.OID(9)
+	s := newContentSite(t, "directory")
+	s.store(graphtest.Mapping(0, "Application", application), graphtest.Item(application, "docs", docsOID))
+	s.store(graphtest.SmallTree(docsOID, "a.pdf", fileOID))
+	s.store(graphtest.Item(application, "papers", docsOID))
+
+	require.Contains(t, s.run(0, "export /papers/page -o page.zexp"), "open /papers/manage_importExportForm")
+}
+
 // lastDocument returns where the result begins in an output that has lines of a log before it.
 func lastDocument(out string) int { return max(strings.Index(out, "{\n"), 0) }
 

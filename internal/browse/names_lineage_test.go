@@ -2,6 +2,7 @@ package browse_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -52,6 +53,29 @@ func TestADeletedItemIsFoundUnderTheLaterNamesOfItsFolders(t *testing.T) {
 	require.Equal(t, 1, s.Chains)
 	err := notShown(s, "/Plone/cellar/2025/paeg")
 	require.ErrorContains(t, err, `the nearest names in /Plone/cellar/2025 are "a.pdf"`)
+}
+
+func TestTheFormerPathOfAMovedItemSaysWhereItWent(t *testing.T) {
+	s := NewSite(t)
+	s.Store("", SmallTree(PloneTree, "stories", News))
+	const note = "that transaction has moved it to /Plone/stories/page; give that path for its later states"
+	require.Equal(t, []string{note}, shown(s, "/Plone/news/page").Warnings)
+
+	removePage(s)
+	require.Empty(t, shown(s, "/Plone/stories/page").Warnings)
+}
+
+func TestTheNearestNamesAreToldOnce(t *testing.T) {
+	s := NewSite(t)
+	for range 2 {
+		s.Store("", SmallTree(NewsTree, "a.pdf", PDF))
+		s.Collect()
+	}
+
+	told := ""
+	notShown(s, "/Plone/nwes", func(r *browse.Request) { r.Tell = func(line string) { told += line } })
+	require.Equal(t, 2, strings.Count(told, "does not have"))
+	require.Equal(t, 1, strings.Count(told, "nearest names"))
 }
 
 func TestAFolderWithAReusedOIDDoesNotGetTheItemsOfTheEarlierOne(t *testing.T) {

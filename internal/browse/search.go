@@ -55,8 +55,12 @@ func NewSearch(r Request, a *Answer) *Search {
 	told := 0
 	s.Tell = func(line string) { // after a typing error, each chain is read in vain
 		if !s.isFound && len(s.read) > told {
+			hint := ""
+			if told == 0 {
+				hint = s.Name.Path.Hint()
+			}
 			told = len(s.read)
-			r.Tell(fmt.Sprintf("%s does not have %s%s", s.read[len(s.read)-1], s.Name, s.Name.Path.Hint()))
+			r.Tell(fmt.Sprintf("%s does not have %s%s", s.read[len(s.read)-1], s.Name, hint))
 		}
 		r.Tell(line)
 	}
@@ -80,6 +84,7 @@ func (s *Search) Once(ctx context.Context, use func(*timeline.File, *graph.Found
 		if found == nil {
 			return true, nil
 		}
+		s.noteMove(ctx, found)
 		return false, use(f, found)
 	})
 	return cmp.Or(err, ctx.Err())

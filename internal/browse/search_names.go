@@ -37,7 +37,7 @@ const listedNamesakes = 3
 
 // noteNamesakes says how to select the other objects that the name means in a file.
 func (s *Search) noteNamesakes(ctx context.Context, f *timeline.File, found *graph.Found) {
-	if s.IsExact && !s.Name.IsLaterPath { // the moment has selected one
+	if s.IsExact && s.Name.LaterPath == "" { // the moment has selected one
 		return
 	}
 
@@ -55,12 +55,24 @@ func (s *Search) noteNamesakes(ctx context.Context, f *timeline.File, found *gra
 	}
 }
 
+// noteMove says where an object went, if the transaction that took it from its path has only moved it.
+func (s *Search) noteMove(ctx context.Context, found *graph.Found) {
+	if found.Removal == nil || s.Name.Path == nil {
+		return
+	}
+
+	to, _ := found.MovedTo(ctx) // without the note, the answer says that it was removed or moved
+	if to != "" {
+		s.Answer.Warn("that transaction has moved it to %s; give that path for its later states", graph.Typable(to))
+	}
+}
+
 // nameNotFound returns the error about a name that is not the object's path, nil for any other case. e says what was
 // not found, and where.
 func (s *Search) nameNotFound(e *fault.Error) error {
 	n := s.Name
 	switch {
-	case s.missed != nil && n.IsLaterPath:
+	case s.missed != nil && n.LaterPath != "":
 		tid := s.missed.Removal.TID
 		return fault.New(timeline.ErrNotFound, "%s, but %s had removed it before that recovery point", n.Note,
 			TIDText(tid)).Remedy("%s", selectionBefore(s.missed))

@@ -67,6 +67,8 @@ type Result struct {
 	Path       string           `json:"path,omitempty"`
 	OID        filestorage.OID  `json:"oid"`
 	Class      string           `json:"class,omitempty"`
+	// LaterPath is the path that was asked for, if that has names which the folders got after the moment.
+	LaterPath string `json:"-"`
 	// LastTID is the last transaction of the moment that was exported.
 	LastTID  filestorage.TID `json:"last_tid"`
 	LastTime time.Time       `json:"last_time"`
@@ -176,16 +178,13 @@ type exporter struct {
 func newExporter(o Options, m browse.Retrieved) *exporter {
 	e := &exporter{Options: o, match: m, backup: cmp.Or(m.Backup, m.File)}
 	e.Source = e.backup.Repository
-	e.res = Result{Output: o.Output, DryRun: o.DryRun}
+	e.res = Result{Output: o.Output, DryRun: o.DryRun, LaterPath: m.Name.LaterPath}
 	return e
 }
 
 func (e *exporter) export(ctx context.Context) error {
 	for _, note := range e.match.Notes {
 		e.Tell("note: " + note)
-	}
-	if e.match.Name.IsLaterPath && e.match.IsZope {
-		e.Tell("note: the import form is at the present path of the folder, which may differ from the one below")
 	}
 
 	p, err := e.makePlan(ctx, e.match.Found)

@@ -25,8 +25,8 @@ type Name struct {
 	Field string
 	// Note tells how a name was read that is not the object's path; "": it is.
 	Note string
-	// IsLaterPath reports that the name is a later path than the one at which the object was found.
-	IsLaterPath bool
+	// LaterPath is the name if that is a later path than the one at which the object was found, else "".
+	LaterPath string
 	// Elsewhere has the paths of the items with the UID that are outside the site of the address.
 	Elsewhere []string
 	// Progress gets the progress of a reading that needs all items, in objects. May be nil.

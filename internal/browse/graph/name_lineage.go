@@ -22,7 +22,7 @@ func (n *Name) findByLineage(ctx context.Context, v View, endings []ending) (*Fo
 		n.Note += ", the path that the item had then"
 	}
 	n.settleOn(found)
-	n.IsLaterPath = true
+	n.LaterPath = typed.String()
 	if n.Path != nil {
 		n.Path.Gone = typed.Gone
 	}

@@ -130,8 +130,8 @@ func printImport(w io.Writer, r export.Result) {
 		return
 	}
 	container := "/CONTAINER"
-	if r.Path != "" {
-		container = (&url.URL{Path: path.Dir(r.Path)}).EscapedPath()
+	if last := cmp.Or(r.LaterPath, r.Path); path.IsAbs(last) { // else it begins at an oid
+		container = (&url.URL{Path: path.Dir(last)}).EscapedPath()
 	}
 	name := strings.TrimSuffix(filepath.Base(r.Output), ".zexp") + ".zexp" // the form lists no other files
 	fmt.Fprintln(w, "\nTo import it into the running site:")
