@@ -115,10 +115,10 @@ func (w *removalWalk) visitMembers(ctx context.Context, folder sighting, depth i
 	w.Answer.WarnOfUnlisted(ctx, v, folder.Path, folder.OID, w.isZope)
 	for m, err := range v.Members(ctx, folder.OID, w.isZope) {
 		w.Answer.AddProblem(folder.Path, err)
-		if err == nil && v.Contains(ctx, folder.OID, m, w.isZope) && !folder.isBelow(m.OID) {
+		hadMembers = true
+		if err == nil && !w.isQuiet(v, m.OID) && v.Contains(ctx, folder.OID, m, w.isZope) && !folder.isBelow(m.OID) {
 			member := sighting{Item: child(m), view: v, departure: folder.departure}
 			w.visit(ctx, member, w.round > 1 && !folder.isNew, depth+1)
-			hadMembers = true
 		}
 	}
 	if w.isZope && !folder.state.IsContainer() {
