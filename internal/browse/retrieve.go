@@ -119,6 +119,9 @@ func (x *retrieval) tryLaterTransactions(ctx context.Context, backup *timeline.F
 		if err == nil && last.TID > end.TID { // a folder may have been renamed since the last backup
 			x.backups.Name.Learn(ctx, data.View)
 		}
+		if err == nil && x.isDataKnown && last.TID > end.TID {
+			_, _ = data.Locate(ctx, x.backups.Name.Target()) // only for Path.Gone
+		}
 		if err == nil && (!x.isDataKnown || last.TID <= end.TID) {
 			return errNothingLater
 		}

@@ -104,6 +104,17 @@ func TestDamageOfTheServerDoesNotGetIntoAnExport(t *testing.T) {
 	}
 }
 
+func TestAFolderThatOnlyDataFsHasRenamedIsNotGone(t *testing.T) {
+	s := newSite(t)
+	want := s.zexp(page, picture)
+	s.commit("delete", smallTree(newsTree))
+	s.backup()
+	s.commit("rename", smallTree(ploneTree, "stories", news))
+
+	res := s.requireExport(want, s.configured, withPath("/Plone/stories/page"))
+	require.Equal(t, []string{"/Plone/stories/page", ""}, []string{res.LaterPath, res.Removal.Container})
+}
+
 func TestAnUnreadableDataFsOnlyAddsAWarning(t *testing.T) {
 	s := newSite(t)
 	s.backup()
