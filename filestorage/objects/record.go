@@ -39,6 +39,9 @@ func (c Class) String() string {
 	if len(c.Name) == 0 {
 		return ""
 	}
+	if len(c.Module)+len(c.Name) <= 200 { // the usual case, without the cost of Sprintf
+		return strings.ToValidUTF8(string(c.Module)+"."+string(c.Name), "\uFFFD")
+	}
 	return strings.ToValidUTF8(fmt.Sprintf("%.200s.%.200s", c.Module, c.Name), "\uFFFD")
 }
 

@@ -132,13 +132,15 @@ func (m *Map) loadListing(ctx context.Context, s Slot) (l listing) {
 
 // readListing runs in several goroutines, each with a view of its own. It changes nothing of m.
 func (m *Map) readListing(ctx context.Context, v View, s Slot, r Record) (l listing, _ error) {
-	x := (&node{Record: r.Record, class: r.Class.String()}).whole()
-	if len(r.References) > 0 || m.Listing != nil && m.hasWantedState(r) { // else its state adds nothing
+	var x Value
+	if len(r.References) > 0 || m.Listing != nil && m.hasWantedState(r) {
 		n, err := v.outline(r)
 		if err != nil {
 			return l, err
 		}
 		x = n.whole()
+	} else { // its state adds nothing
+		x = (&node{Record: r.Record, class: r.Class.String()}).whole()
 	}
 	if m.Listing != nil {
 		m.Listing(s, x)

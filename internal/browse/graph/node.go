@@ -33,7 +33,7 @@ const cachedBytes = 1 << 20
 // Value is a part of the state of a node. The zero value is none.
 type Value struct {
 	in *node
-	V  any // see pickle.Outline
+	V  any // see pickle.Workspace.Outline
 }
 
 // whole returns the state of a node.
@@ -102,7 +102,7 @@ func (s *store) outline(r Record) (*node, error) {
 	}
 	n := &node{Record: r.Record, exists: r.Exists, class: r.Class.String(), size: r.Size, references: r.References}
 	if r.Exists {
-		both, err := pickle.Outline(r.pickles, 2, limit, r.dropped...)
+		both, err := s.outlines.Outline(r.pickles, 2, limit, r.dropped...)
 		if errors.Is(err, pickle.ErrTooMany) {
 			err = fmt.Errorf("%w: it has more than %d keys and values", objects.ErrNotExamined, limit)
 		}
@@ -172,6 +172,15 @@ func (x Value) Items() []any {
 // Item returns the value of a key in items.
 func (x Value) Item(key any) (_ Value, ok bool) {
 	items := x.Items()
+	if name, isName := key.(string); isName { // the usual case, without a call for each key
+		for i := 0; i+1 < len(items); i += 2 {
+			if text, isText := items[i].(string); isText && text == name {
+				return Value{x.in, items[i+1]}, true
+			}
+		}
+		return Value{}, false
+	}
+
 	for i := 0; i+1 < len(items); i += 2 {
 		if items[i] == key { // key is comparable, and values of two types are unequal
 			return Value{x.in, items[i+1]}, true

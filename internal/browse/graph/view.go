@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
+	"zodbrepl/internal/zodb/pickle"
 	"zodbrepl/internal/zodb/sweep"
 )
 
@@ -31,12 +32,13 @@ type store struct {
 	// A worker is one of several stores that read at once. It reads only small records, and notes any other.
 	isWorker, hasRefused bool
 
-	file   *filestorage.File
-	index  *filestorage.Index
-	parser objects.Parser
-	buf    []byte
-	nodes  map[filestorage.OID]cachedNode // the last that were read
-	cached int64                          // the bytes of their pickles
+	file     *filestorage.File
+	index    *filestorage.Index
+	parser   objects.Parser
+	outlines pickle.Workspace
+	buf      []byte
+	nodes    map[filestorage.OID]cachedNode // the last that were read
+	cached   int64                          // the bytes of their pickles
 
 	leads     map[leadsKey]*leads // the last that were read
 	leadBytes int

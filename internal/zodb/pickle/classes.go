@@ -19,11 +19,10 @@ type Record struct {
 	Named map[Global]bool
 }
 
-// OutlineRecord is Outline for the data of a record.
+// OutlineRecord is Workspace.Outline for the data of a record.
 func OutlineRecord(b []byte, limit int, dropped ...Long) (Record, error) {
 	r := Record{Named: map[Global]bool{}}
-	o := newOutliner(b)
-	o.record = &r
+	o := outliner{decoder: decoder{Reader: *NewReader(b)}, record: &r}
 	both, err := o.run(2, limit, dropped)
 	if err != nil {
 		return Record{}, err

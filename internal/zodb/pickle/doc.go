@@ -11,8 +11,8 @@
 //	}
 //
 // Decode runs those opcodes on a stack and returns the value, if that consists of plain values and of the classes
-// that the caller allows. Outline returns only the shape, but of any pickle, and Shorten makes a huge one fit into
-// memory for that. OutlineRecord adds the classes that a record of ZODB names.
+// that the caller allows. Workspace.Outline returns only the shape, but of any pickle, and Shorten makes a huge one
+// fit into memory for that. OutlineRecord adds the classes that a record of ZODB names.
 //
 // All take untrusted input. Nothing is looked up or executed, no input makes them panic, and no length that the input
 // claims is allocated beyond the caller's limit.

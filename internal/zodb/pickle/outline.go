@@ -32,24 +32,6 @@ var ErrTooMany = errors.New("too many values")
 // maxElements is how many elements an outline keeps of all its lists and sets.
 const maxElements = 1 << 18
 
-// Outline returns the shape of each of the first n pickles in b, which share one memo: enough to follow and to show
-// the attributes of objects of any classes. An outline may have cycles. Its memory is a small multiple of b without
-// its long strings. dropped are those of Shorten, if b is its result.
-//
-// It fails with ErrTooMany if its dicts and long tuples have more than limit values together.
-//
-// Outline does not validate: it accepts some pickles that Python refuses.
-func Outline(b []byte, n, limit int, dropped ...Long) (all []any, err error) {
-	o := newOutliner(b)
-	return o.run(n, limit, dropped)
-}
-
-func newOutliner(b []byte) outliner {
-	o := outliner{decoder: decoder{Reader: *NewReader(b), memo: map[uint32]any{}}}
-	o.stack, o.inOrder = make([]any, 0, 64), make([]any, 0, min(len(b)/16, 256))
-	return o
-}
-
 // run returns the outlines of the next n pickles.
 func (o *outliner) run(n, limit int, dropped []Long) (all []any, err error) {
 	for len(all) < n && o.err == nil {
@@ -77,6 +59,7 @@ type outliner struct {
 	elements int
 	inOrder  []any   // the beginning of the memo, which is all of it if Python 3 has written the pickle
 	record   *Record // gets the classes; may be nil
+	shared   *sharedValues
 }
 
 // save puts the top of the stack into the memo.
@@ -86,6 +69,8 @@ func (o *outliner) save(n uint32) {
 		o.inOrder[n] = v
 	case int64(n) == int64(len(o.inOrder)) && len(o.memo) == 0:
 		o.inOrder = append(o.inOrder, v)
+	case o.memo == nil:
+		o.memo = map[uint32]any{n: v}
 	default:
 		o.memo[n] = v
 	}
@@ -112,12 +97,14 @@ func (o *outliner) scalar(op byte, arg []byte) {
 			o.push(&Long{Offset: o.Offset() - size, Size: size, Sum: maphash.Bytes(seed, arg),
 				Head: string(arg[:longHead])})
 		} else {
-			o.push(string(arg))
+			o.push(o.shared.text(arg))
 		}
 	case OpString, OpUnicode:
 		o.push(unescape(op, arg))
 	case OpGlobal:
-		o.push(o.record.note(global(arg)))
+		class := o.shared.class(arg)
+		o.record.note(class.(Global))
+		o.push(class)
 	case OpInt, OpLong, OpLong1:
 		o.push(integer(op, arg))
 	case OpBinPut, OpLongBinPut:
@@ -209,7 +196,11 @@ func (o *outliner) compose(op byte, arg []byte) {
 			o.push(&Object{Class: "dict"})
 		}
 		v := o.object()
-		v.Items = append(v.Items, items...)
+		if v.Items == nil {
+			v.Items = items // popMark has copied them
+		} else {
+			v.Items = append(v.Items, items...)
+		}
 	case OpBuild:
 		state := o.pop()
 		o.object().State = state

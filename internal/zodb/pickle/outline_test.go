@@ -15,7 +15,7 @@ const twoPickles = "\x80\x03cm\nC\nq\x00." +
 	"U\x02inh\x00)\x81}L7L\nU\x01bQsbu."
 
 func TestAnOutlineHasKeysAttributesAndReferences(t *testing.T) {
-	all, err := Outline([]byte(twoPickles), 2, math.MaxInt)
+	all, err := new(Workspace).Outline([]byte(twoPickles), 2, math.MaxInt)
 	require.NoError(t, err)
 	state := all[1].(*Object)
 	require.Same(t, state, state.Items[3])
@@ -32,8 +32,8 @@ func TestShortenDropsLongStringsAndFrames(t *testing.T) {
 	short, dropped, err := Shorten(strings.NewReader(whole), 1, 20)
 	require.NoError(t, err)
 	require.Equal(t, "\x80\x04(NU\x01aQt.", string(short))
-	want, _ := Outline([]byte(whole), 1, math.MaxInt)
-	got, _ := Outline(short, 1, math.MaxInt, dropped...)
+	want, _ := new(Workspace).Outline([]byte(whole), 1, math.MaxInt)
+	got, _ := new(Workspace).Outline(short, 1, math.MaxInt, dropped...)
 	require.EqualExportedValues(t, want[0].(Tuple)[0], got[0].(Tuple)[0], "both describe the same long string")
 
 	_, _, err = Shorten(strings.NewReader(twoPickles), 2, 20)
@@ -45,12 +45,12 @@ func TestShortenDropsLongStringsAndFrames(t *testing.T) {
 func FuzzOutline(f *testing.F) {
 	f.Add([]byte(twoPickles))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if _, err := Outline(b, 2, math.MaxInt); err != nil {
+		if _, err := new(Workspace).Outline(b, 2, math.MaxInt); err != nil {
 			return
 		}
 		short, _, err := Shorten(bytes.NewReader(b), 2, len(b))
 		require.NoError(t, err)
-		_, err = Outline(short, 2, math.MaxInt)
+		_, err = new(Workspace).Outline(short, 2, math.MaxInt)
 		require.NoError(t, err)
 	})
 }
