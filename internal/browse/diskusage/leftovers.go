@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/browse/graph"
@@ -39,7 +40,7 @@ func (u *usage) findLeftovers(ctx context.Context) {
 	mayBeAnothers := u.search.IsBlobsGuessed && (u.named == nil || u.Unsized > 0)
 	if u.search.Blobs != "" && !mayBeAnothers {
 		if u.Worst() == nil { // else a record that cannot be read may name any file
-			u.addLeftover(u.unnamedBlobs(ctx, blobs))
+			u.addLeftover(u.unnamedBlobs(blobs))
 		}
 		u.addLeftover(oldBlobs(ctx, blobs))
 	}
@@ -61,23 +62,47 @@ func (u *usage) addLeftover(l Leftover, err error) {
 	}
 }
 
-// unnamedBlobs counts the files that the scan has not met. A commit that has failed leaves such a file, and so does a
-// pack of a copy of Data.fs.
-func (u *usage) unnamedBlobs(ctx context.Context, dir string) (Leftover, error) {
-	l := Leftover{Kind: UnnamedBlobs, Path: dir}
-	slices.SortFunc(u.named, blob.ID.Compare)
-	err := walkFiles(ctx, dir, func(name string, entry fs.DirEntry) error {
-		oid, tid, ok := graph.ParseBlobPath(name)
-		_, isNamed := slices.BinarySearchFunc(u.named, blob.ID{OID: oid, TID: tid}, blob.ID.Compare)
-		if !ok || isNamed || tid > u.LastTID { // a server may have committed it since
+// blobFile is a file in the blob directory.
+type blobFile struct {
+	blob.ID
+	size int64
+}
+
+// startListing lists the blob directory while the records are counted. The result waits for that listing.
+func startListing(ctx context.Context, dir string) func() ([]blobFile, error) {
+	var all []blobFile
+	add := func(name string, entry fs.DirEntry) error {
+		oid, tid, isBlob := graph.ParseBlobPath(name)
+		if !isBlob {
 			return nil
 		}
 		fi, err := entry.Info()
 		if err == nil {
-			l.add(fi.Size())
+			all = append(all, blobFile{blob.ID{OID: oid, TID: tid}, fi.Size()})
 		}
 		return err
+	}
+
+	list := sync.OnceValues(func() ([]blobFile, error) {
+		err := walkFiles(ctx, dir, add)
+		return all, err
 	})
+	go list()
+	return list
+}
+
+// unnamedBlobs counts the files that the scan has not met. A commit that has failed leaves such a file, and so does a
+// pack of a copy of Data.fs.
+func (u *usage) unnamedBlobs(dir string) (Leftover, error) {
+	l := Leftover{Kind: UnnamedBlobs, Path: dir}
+	slices.SortFunc(u.named, blob.ID.Compare)
+	files, err := u.blobFiles()
+	for _, f := range files {
+		_, isNamed := slices.BinarySearchFunc(u.named, f.ID, blob.ID.Compare)
+		if !isNamed && f.TID <= u.LastTID { // else a server may have committed it since
+			l.add(f.size)
+		}
+	}
 	return l, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"path/filepath"
 	"slices"
 	"sync"
 
@@ -81,6 +82,14 @@ func measure(ctx context.Context, r browse.Request, by string, top int) (Result,
 		isFromFile := f.Reindex != nil
 		f.Reindex = nil
 		err := u.mark(ctx, f, u.search.WithPath(ctx, found))
+		isAllOfData := u.isBelow == nil && r.Since == 0 && f.Chain == "" && timeline.SavedAt(r.Data) == nil
+		hasLeftovers := isAllOfData && !r.IsExact
+		if hasLeftovers && r.Blobs != "" {
+			listing, stop := context.WithCancel(ctx)
+			defer stop()
+			u.blobFiles = startListing(listing, filepath.Clean(r.Blobs))
+		}
+
 		if err == nil && by == ByPath {
 			err = u.byPath(ctx, top)
 		} else if err == nil {
@@ -95,8 +104,7 @@ func measure(ctx context.Context, r browse.Request, by string, top int) (Result,
 				u.Warn("up to %s, only what a pack has kept is counted", browse.TIDText(packed))
 			}
 		}
-		isAllOfData := u.isBelow == nil && r.Since == 0 && f.Chain == "" && timeline.SavedAt(r.Data) == nil
-		if err == nil && isAllOfData && !r.IsExact {
+		if err == nil && hasLeftovers {
 			u.findLeftovers(ctx)
 		}
 		if u.Worst() != nil {
@@ -124,6 +132,8 @@ type usage struct {
 	isBlob  []bool
 	named   []blob.ID // the blobs that the last scan has counted
 	sizes   []int64   // of those
+	// blobFiles returns the files of the blob directory. It is set if there is one, and leftovers are looked for.
+	blobFiles func() ([]blobFile, error)
 	// isUnindexed: the scan has met a record that is later than all which the index has of its object.
 	isUnindexed bool
 	// group has for each object its number in Groups, unless the groups are users.
