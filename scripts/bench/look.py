@@ -24,7 +24,7 @@ WHOLE = (
     (["check-fs", "--objects"], 7, 20),
     (["du", "--by", "class"], 7, 40),
     (["du"], 6, 40),
-    (["find", "article-3"], 7, 40),
+    (["find", "article-34"], 7, 40),
     (["find", "--class", "plone.app.discussion.comment"], 7, 40),
     (["show", "--referrers", PAGE], 6, 40),
     (["ls", "--deleted"], 6, 40),
