@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/copysearch"
+	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
@@ -112,6 +113,7 @@ func (o *objectOptions) object() (*filestorage.OID, error) {
 // lookRequest returns all of a request but its source and its moment.
 func (o *objectOptions) lookRequest(p *ui.StepProgress) (r browse.Request, err error) {
 	r = p.Request()
+	r.Allow = daemon.AllowMemory
 	r.OID, err = o.object()
 	r.Path, r.IsExact, r.Scratch, r.Blobs, r.Jobs = o.path, o.at != "", o.scratch, o.Blobs, o.Jobs
 	if err != nil || o.since == "" {

@@ -35,7 +35,12 @@ type Request struct {
 	HasToolsLast bool
 	// Count gets the progress of a walk, in objects. May be nil.
 	Count func(done, total int64)
+	// Allow gets for each file the bytes by which its objects may raise the memory of the process. May be nil.
+	Allow func(bytes int64)
 }
+
+// bytesOfObject is how much the memory of a question may grow for each object of a file.
+const bytesOfObject = 40
 
 // Origin is a Data.fs, or a chain of a repository.
 type Origin struct {

@@ -120,6 +120,10 @@ func (s *Search) run(ctx context.Context, use func(*timeline.File, *graph.Found)
 
 	err := source.Each(ctx, func(f *timeline.File) (more bool, err error) {
 		defer s.Answer.SkipLogins()
+		if s.Allow != nil {
+			s.Allow(bytesOfObject * int64(f.Slots()))
+		}
+
 		found, err := s.enter(ctx, f)
 		if err != nil || !s.isFound && (s.IsExact || !s.GoesOn) {
 			return false, err

@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
 )
 
 // gcPercent is the GOGC of a process that uses much memory: garbage is at most a quarter of that. Commands reuse large
@@ -56,13 +57,21 @@ func CollectLater() {
 	})
 }
 
+// allowance is added to tightHeap and lostHeap, in bytes. Like the collector, it belongs to the process.
+var allowance atomic.Int64
+
+// AllowMemory raises the limit of 100 MiB by so many bytes, for a command whose memory grows with the database.
+// Otherwise the collector would run all the time for a limit that does not apply.
+func AllowMemory(bytes int64) { allowance.Store(bytes) }
+
 // percentFor returns the GOGC when so many bytes are in use: the heap may grow to roomyHeap, or by gcPercent, but
-// not beyond tightHeap.
+// not beyond tightHeap and the allowance.
 func percentFor(used int) int {
 	if used < roomyHeap/(100+roomyPercent)*100 {
 		return roomyPercent
 	}
-	if room := (tightHeap - used) * 100 / used; used < lostHeap && room < gcPercent {
+	counted := used - int(allowance.Load())
+	if room := (tightHeap - counted) * 100 / used; counted < lostHeap && room < gcPercent {
 		return max(tightPercent, room)
 	}
 	return max(gcPercent, (roomyHeap-used)*100/used)

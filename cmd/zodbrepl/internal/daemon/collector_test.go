@@ -33,6 +33,16 @@ func TestGarbageDoesNotTakeACommandOverItsLimit(t *testing.T) {
 	}
 }
 
+func TestAnAllowanceMovesTheLimit(t *testing.T) {
+	const used, more = 72 << 20, 40 << 20
+	require.Equal(t, tightPercent, percentFor(used))
+
+	AllowMemory(more)
+	defer AllowMemory(0)
+	require.Equal(t, gcPercent, percentFor(used))
+	require.Equal(t, tightPercent, percentFor(used+more))
+}
+
 func TestTheCollectorStartsLateAndIsTightWhenMuchIsInUse(t *testing.T) {
 	// Nothing ends CollectLater, and it would slow down all later tests of this process.
 	if os.Getenv("COLLECTOR_TEST") == "" {
