@@ -12,6 +12,6 @@
 //
 //   - An error means that there is no answer. An answer that has left something out has problems, and its Err is not
 //     nil.
-//   - Memory grows by at most 40 bytes for each object.
+//   - Memory grows by at most 40 bytes for each object, unless nearly all objects are items.
 //   - Only package dump writes a result to files.
 package browse
