@@ -191,7 +191,8 @@ func (s *chainSearch) fromQueue(ctx context.Context) (*Snapshot, error) {
 		var snapshot *Snapshot
 		if err == nil {
 			s.announce(c)
-			from.chain, from.increments = whole.Increments, whole.Increments
+			from.chain = whole.Increments
+			from.increments = whole.Increments
 			snapshot, err = s.recover(ctx, from)
 		}
 
@@ -241,7 +242,9 @@ func (s *chainSearch) announce(next *chainqueue.Chain) {
 	chains, size := s.queue.Forecast()
 	if chains > s.chainsLeft || size > s.bytesLeft {
 		s.AnnounceSearch(chains, size)
-		s.isAnnounced, s.chainsLeft, s.bytesLeft = true, chains, size
+		s.isAnnounced = true
+		s.chainsLeft = chains
+		s.bytesLeft = size
 	}
 	s.chainsLeft--
 	s.bytesLeft -= next.End()

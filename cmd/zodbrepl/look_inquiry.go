@@ -35,7 +35,8 @@ func (q *inquiry) ask(source backend.Place, at restore.Moment) error {
 	}
 
 	r := q.request
-	r.Repository, r.At = source, at
+	r.Repository = source
+	r.At = at
 	if source != nil || q.Data == "" {
 		r.Others = q.others
 	}

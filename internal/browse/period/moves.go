@@ -116,7 +116,8 @@ func (s *workSearch) firstMembers(ctx context.Context, folder *workItem) (_ map[
 // noteFormerName notes a renaming. had are the entries of the item in its container at the beginning of the window.
 func (s *workSearch) noteFormerName(ctx context.Context, it *workItem, had []graph.Member) {
 	if !it.hasArrived || had == nil {
-		it.formerName, it.renaming = "", nil
+		it.formerName = ""
+		it.renaming = nil
 		return
 	}
 	if it.formerName == browse.NameOf(had[0]) { // a later window has the renaming

@@ -38,7 +38,9 @@ func NewOthers(c *app.Common, log *slog.Logger) *Others { return &Others{common:
 
 // Open implements catalog.OtherCopies.
 func (o *Others) Open(ctx context.Context, besides backend.Source) []backend.Source {
-	o.notes, o.steps, o.failure = nil, nil, nil
+	o.notes = nil
+	o.steps = nil
+	o.failure = nil
 	o.sealed = map[string]string{}
 	copies := o.common.DB.OtherCopies(app.ShortPatience)
 	if copies == nil {
