@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/transport/live"
 )
 
 const (
@@ -87,7 +88,7 @@ func compare(t *testing.T, activity string, counted requests, slack float64) {
 }
 
 func TestTheServicesMakeTheRequestsOfTheBill(t *testing.T) {
-	testkit.Long(t, "the services keep their real pace for eleven minutes")
+	testkit.Long(t, "the services keep their real pace for sixteen minutes")
 	t.Parallel()
 	// The window has whole periods of all that recurs within minutes. Its edges may still gain or lose a request.
 	const window = 10 * time.Minute
@@ -114,7 +115,8 @@ func TestTheServicesMakeTheRequestsOfTheBill(t *testing.T) {
 			uploading.commitBlob()
 		}
 	}
-	work(90 * time.Second)
+	// A standby that starts changes the bucket's news. The master may only see that in its next round, and lists once.
+	work(live.DefaultEvery + time.Minute)
 
 	began := time.Now()
 	for _, s := range sites {
