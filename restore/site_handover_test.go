@@ -64,7 +64,7 @@ func (s *site) tryHandOver(from, to *siteHost, how handing) {
 		return
 	}
 	s.stopZEO(from)
-	s.excuse(to)
+	defer s.excuse(to)()
 	// So that the master knows that the standby would.
 	_, _ = s.watch(to, func(o *standby.WatchOptions) { o.AcceptHandover = true })
 	o := s.handoverOptions(from, to)

@@ -348,7 +348,7 @@ func (s *site) tryWatch(h *siteHost) error {
 		require.Equal(s.t, before, restoretest.Tree(s.t, filepath.Dir(h.data)))
 		return s.told("watch on the master", err)
 	}
-	s.excuse(h)
+	defer s.excuse(h)()
 	_, err := s.watch(h)
 	if h.touched {
 		require.Error(s.t, err, "what a server wrote on the standby %s was not noticed", h.name)
@@ -360,11 +360,18 @@ func (s *site) tryWatch(h *siteHost) error {
 }
 
 // excuse forgets that a server was started on a host if its promotion has only the last step left: it is the master.
-func (s *site) excuse(h *siteHost) {
+// end remembers it again if the host could not take that step, for example because its line is cut.
+func (s *site) excuse(h *siteHost) (end func()) {
+	wasTouched := h.touched
 	if p := s.state(h).Promoting; p != nil && p.Entry != nil {
 		at := s.followed(h)
 		zero, err := repository.ReadLog(at.repo).Read(context.Background(), p.Entry.Name)
 		h.touched = h.touched && (err != nil || zero.Ref() != p.Entry.Ref() || s.newest(at).Head.Epoch > zero.Epoch)
+	}
+	return func() {
+		if s.state(h).Role == node.Standby {
+			h.touched = wasTouched
+		}
 	}
 }
 
@@ -373,7 +380,7 @@ func (s *site) watchDies(h *siteHost, point string) {
 	if h.own != nil {
 		return
 	}
-	s.excuse(h)
+	defer s.excuse(h)()
 	died := dies(point, 1, func(ctx context.Context) {
 		var err error
 		calmly(func() { _, err = standby.Watch(ctx, s.watchOptions(h)) })
@@ -390,7 +397,7 @@ func (s *site) tryPromote(h *siteHost, point string, change ...func(*standby.Pro
 	if _, err := os.Stat(h.data); err != nil {
 		return
 	}
-	s.excuse(h)
+	defer s.excuse(h)()
 	var res standby.PromoteResult
 	var err error
 	change = append(change, func(o *standby.PromoteOptions) { o.Wait = time.Millisecond })
