@@ -76,7 +76,7 @@ func (d Dir) explain(err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return fault.New(fault.Absent, "repository %s does not exist", d).Keeping("nothing was created").
 			Remedy("if the repository should exist, check the path and whether its file system is mounted%s",
-				fault.IfNew(d.String(), "if this is a new repository: mkdir -p %s", fault.Quote(string(d))))
+				fault.IfNewDirectory(d.String(), string(d), "if this is a new repository"))
 	case errors.Is(err, unix.ENOTDIR):
 		return fault.New(nil, "repository %s is a file, not a directory", d).Keeping("nothing was written").
 			Remedy("give the directory that holds the backups")

@@ -33,6 +33,26 @@ func IfNew(where, format string, args ...any) Command {
 	return Command{Creates: where, text: "\n" + Stepf(format, args...).String()}
 }
 
+// IfNewDirectory is IfNew for a repository that mkdir creates at path, unless that has a MisplacedOption.
+func IfNewDirectory(where, path, condition string) Command {
+	if advice := MisplacedOption(path); advice != "" {
+		return Command{text: "\n" + advice}
+	}
+	return IfNew(where, "%s: mkdir -p %s", condition, Quote(path))
+}
+
+var optionOfURL = regexp.MustCompile(`[?&][a-z][a-z-]*=`)
+
+// MisplacedOption returns the advice for a missing directory whose path seems to have an option of a URL, or "".
+// Creating that directory would put the backups beside the intended one, perhaps on another disk.
+func MisplacedOption(path string) string {
+	if !optionOfURL.MatchString(path) {
+		return ""
+	}
+	return "if the path was meant to have options: only a URL has them, after a '?', as in " +
+		"file:///path?name=value&name=value"
+}
+
 // Run returns the command with these options and values: Run("recover", "--at", tid).
 func Run(name string, args ...any) Command { return Command{Name: name}.With(args...) }
 

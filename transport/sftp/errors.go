@@ -32,7 +32,7 @@ func (t *Target) explainDir(err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return fault.New(fault.Absent, "%s does not exist", t).Keeping("nothing was created").
 			Remedy("if the directory should exist: check the path (an account in a chroot sees its own /)%s",
-				fault.IfNew(t.String(), "if it is new: create it on that host: mkdir -p %s", t.remote.Path))
+				fault.IfNewDirectory(t.String(), t.remote.Path, "if it is new: create it on that host"))
 	case errors.Is(err, fs.ErrPermission):
 		return unreadable(t.String(), err)
 	}

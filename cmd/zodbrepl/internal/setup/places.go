@@ -198,8 +198,9 @@ func (s *setup) addTarget(ctx context.Context, target string) error {
 			})
 		})
 		if err != nil && !errors.Is(err, fs.ErrPermission) { // the preflight explains a denial
+			const usual = "mount it, or create it for the user that runs ZEO; init creates no target"
 			return fault.New(nil, "the target %s", dir).Because(err).
-				Remedy("mount it, or create it for the user that runs ZEO; init creates no target")
+				Remedy("%s", cmp.Or(fault.MisplacedOption(dir), usual))
 		}
 		if err := s.checkPlace(dir); err != nil {
 			return err
