@@ -39,8 +39,8 @@ var tableHosts = []tableHost{
 }
 
 var tableLines = []string{
-	"backup", "backup -f @/Data.fs -r @/own --ship @/new", "ship", "ship --to @/new", "ship -r @/own --to @/t",
-	"ship -r @/other --to s3://b/p", "ship --to file://@/t?key=@/url.key", "handover", "watch",
+	"backup", "backup -f @/Data.fs -r @/own --target @/new", "ship", "ship --target @/new", "ship -r @/own --target @/t",
+	"ship -r @/other --target s3://b/p", "ship --target file://@/t?key=@/url.key", "handover", "watch",
 	"watch -f @/Data.fs --from @/f", "promote -f @/Data.fs", "rejoin", "status", "status -r @/t",
 	"check -f @/Data.fs -r @/other --target @/t", "recover -o @/out", "recover -r @/t -o @/out", "list -r @/own",
 	"verify", "drill -r file://@/t?key=@/url.key", "prune -r @/t", "repair -r @/own --from @/t",

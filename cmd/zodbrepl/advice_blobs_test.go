@@ -172,7 +172,7 @@ func TestTheAdviceOfARecoveryRepeatsItsOptions(t *testing.T) {
 		at := strings.TrimSuffix(filepath.Base(s.upload(2, "two")), ".blob")[2:]
 		want := contentOf(t, s.data)
 		s.upload(3, "later")
-		success(t, on("backup", "--ship", "target")...)
+		success(t, on("backup", "--target", "target")...)
 		serverRuns(t, s.data)
 		loseStoredBlob(t, "target", 1)
 		require.NoError(t, os.WriteFile("copy.fs", []byte(want), 0o640))

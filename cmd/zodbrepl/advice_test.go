@@ -38,13 +38,13 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 		require.NoError(t, os.Mkdir(name, 0o755))
 	}
 	require.NoError(t, grow("Data.fs", true, 1, 300, "", false))
-	said(t, 0, "backup -f Data.fs -r own --ship share")
+	said(t, 0, "backup -f Data.fs -r own --target share")
 	said(t, 0, "watch --once -f standby.fs --from share")
 	require.NoError(t, os.WriteFile("z", []byte("storages:\n"+
 		"  main: {data: /a.fs, repository: /own, targets: ['s3://b/p?region=x'], key: "+dir+"/keys/writer.key}\n"+
 		"  standby: {data: standby.fs, repository: /unused, from: share}"), 0o644))
 	const (
-		backup   = "backup -f /srv/Data.fs -r /backups --blobs /blobs --ship /t,/u"
+		backup   = "backup -f /srv/Data.fs -r /backups --blobs /blobs --target /t,/u"
 		recovery = "recover -r /share -o out.fs"
 		main     = " --config @/z --storage main"
 		bucket   = "'s3://b/p?region=x&key=@/keys/writer.key'"
@@ -84,16 +84,16 @@ func TestTheCommandsOfANextStepGetTheOptionsOfTheRunThatFailed(t *testing.T) {
 		"another repository":                     {"backup" + main, "log -r /x", ""},
 		"what the configuration knows": {"backup" + main, "promote --data DATA.FS --from /x",
 			"promote --from /x" + main},
-		"a target of the command line": {"ship --key none --to /t" + main, "ship --anew",
+		"a target of the command line": {"ship --key none --target /t" + main, "ship --anew",
 			" --target /t --key none" + main},
 		"a repository of the command line":    {"prune -r /t --key none" + main, "verify", " -r /t --key none" + main},
 		"the options and the key of a target": {"backup" + main, "log -r s3://b/p", "log -r " + bucket},
 		"no repair of Data.fs": {"backup" + main, "repair -r REPOSITORY",
 			"repair -r /own --from " + bucket + " --key RECOVERY.KEY"},
-		"no key for the own repository": {"backup" + main, "ship -r /x --to REPOSITORY",
+		"no key for the own repository": {"backup" + main, "ship -r /x --target REPOSITORY",
 			"ship -r /x --target /own --key none"},
 		"not from a repository to itself": {"status" + main, "ship -r REPOSITORY --target /own", " --key none" + main},
-		"none is only for that target":    {"ship --key none --to /t" + main, "backup", main},
+		"none is only for that target":    {"ship --key none --target /t" + main, "backup", main},
 		"a key that decrypts": {"backup" + main, "drill -r s3://b/p",
 			"drill -r " + bucket + " --key RECOVERY.KEY"},
 		"no recovery.key for a backup":        {"verify --key keys/recovery.key" + main, "backup", main},

@@ -32,11 +32,11 @@ func TestTheAuditRestoresTheEntryThatClosesAnEpoch(t *testing.T) {
 		},
 		"the second target lags": func(s *offsite) {
 			s.upload(3, "third")
-			s.run(0, "backup A -r repo --ship first")
+			s.run(0, "backup A -r repo --target first")
 		},
 		"the second target is ahead": func(s *offsite) {
 			s.upload(3, "third")
-			s.run(0, "backup A -r repo --ship second")
+			s.run(0, "backup A -r repo --target second")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -45,7 +45,7 @@ func TestTheAuditRestoresTheEntryThatClosesAnEpoch(t *testing.T) {
 			require.NoError(t, os.Mkdir("second", 0o750))
 			for range 2 {
 				s.upload(2, "second")
-				s.run(0, "backup A -r repo --ship first --ship second")
+				s.run(0, "backup A -r repo --target first --target second")
 			}
 			beforeFailover(s)
 			s.run(0, "watch --once B --from first --node-name b")
@@ -109,7 +109,7 @@ func newEmptiedAfterFailovers(t *testing.T, backups ...string) (_ *diskSite, req
 	require.NoError(t, os.Mkdir("first", 0o750))
 	require.NoError(t, os.Mkdir("second", 0o750))
 	s.upload(2, "second")
-	s.run(0, "backup A -r repo --ship first --ship second")
+	s.run(0, "backup A -r repo --target first --target second")
 	for i, backup := range backups {
 		node := fmt.Sprint("node", i)
 		s.data = node + "/Data.fs"

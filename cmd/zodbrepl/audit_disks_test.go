@@ -466,7 +466,7 @@ func TestAReturnedRepositoryAsksTheTargetsOfOtherJobs(t *testing.T) {
 	s := newReturnedRepository(t, "targets: ['WRITE']")
 	t.Setenv("ZODBREPL_CONFIG", "")
 	s.after(1, "backup A -r repo")
-	s.run(0, "ship -r repo --to WRITE")
+	s.run(0, "ship -r repo --target WRITE")
 	s.requireCurrent("READ")
 }
 
@@ -478,7 +478,7 @@ func TestTheRepositoryOfAPromotedHostReturnsAndItsStandbyFollows(t *testing.T) {
 	s.run(0, "promote -f b/Data.fs")
 	s.run(0, "rejoin A --from READ")
 	s.data, s.blobs = "b/Data.fs", "b/blobs"
-	const backup = "backup B -r b/repo --ship WRITE"
+	const backup = "backup B -r b/repo --target WRITE"
 	s.after(1, backup)
 	s.swap("b/repo", "disk", "below")
 	s.after(1, backup)

@@ -114,7 +114,7 @@ func TestAnEmptiedRepositoryIsRefilledAfterABackup(t *testing.T) {
 	s.run(0, "backup")
 	s.run(0, "backup")
 	require.NoError(t, errors.Join(os.Rename("repo", "aside"), os.Mkdir("repo", 0o750)))
-	s.run(0, "ship -r READ --all --to repo")
+	s.run(0, "ship -r READ --all --target repo")
 	require.Empty(t, s.run(0, "backup")+s.run(0, "verify"))
 	s.run(0, "check")
 	for _, name := range s.stored("fsz$") {
@@ -151,11 +151,11 @@ func TestAPromotedHostHasAnEmptiedRepositoryOnlyAfterItsFirstBackup(t *testing.T
 	s.run(0, "promote -f b/Data.fs")
 	const check = "check B -r repo --target WRITE"
 	s.loseRepository()
-	s.run(0, "backup --full B -r repo --ship WRITE")
+	s.run(0, "backup --full B -r repo --target WRITE")
 	s.run(0, check)
-	s.run(0, "backup --full B -r repo --ship WRITE")
+	s.run(0, "backup --full B -r repo --target WRITE")
 	s.loseRepository()
-	s.run(0, "backup B -r repo --ship WRITE")
+	s.run(0, "backup B -r repo --target WRITE")
 	s.acceptEmptied(check)
 	s.run(0, check)
 }
@@ -252,12 +252,12 @@ func TestAFormerMasterMissesItsRepositoryAfterAPromotion(t *testing.T) {
 	s.run(0, "watch --once B --from READ")
 	s.run(0, "promote -f b/Data.fs")
 	require.NoError(t, os.Mkdir("second", 0o750))
-	s.run(0, "backup --full B -r second --ship WRITE")
+	s.run(0, "backup --full B -r second --target WRITE")
 	s.run(0, "rejoin A --from READ")
 	s.run(0, "watch --once A --from READ")
 	s.loseRepository()
 	s.run(0, "promote -f a/Data.fs")
-	s.run(0, "backup A -r repo --ship WRITE")
+	s.run(0, "backup A -r repo --target WRITE")
 	s.acceptEmptied("check A -r repo --target WRITE")
 }
 
@@ -302,7 +302,7 @@ func TestTheStepsForAnEmptiedCopyNeedNoConfiguration(t *testing.T) {
 	t.Run("target", func(t *testing.T) {
 		s.t = t
 		s.loseTarget()
-		s.run(0, backup+" --ship WRITE")
+		s.run(0, backup+" --target WRITE")
 		require.Len(t, s.stored(`\.fsz$`), 2)
 		s.acceptLoss(check, "was empty at")
 		s.run(0, check)
@@ -318,7 +318,7 @@ func TestTheStepsForAnEmptiedCopyNeedNoConfiguration(t *testing.T) {
 		s.t = t
 		s.loseRepository()
 		s.run(0, backup)
-		step := stepIn(t, s.run(5, "ship -r repo --to WRITE"), "backup")
+		step := stepIn(t, s.run(5, "ship -r repo --target WRITE"), "backup")
 		s.loseRepository()
 		said(t, 0, step)
 		s.acceptEmptied(check)
@@ -357,11 +357,11 @@ func TestALossOutlastsTheNamesOfTheHostAndTheRepository(t *testing.T) {
 	s.run(0, "backup")
 	require.NoError(t, os.Rename("repo", "new-repo"))
 	const site = " --node-name renamed A -r new-repo "
-	s.run(0, "backup --adopt"+site+"--ship WRITE")
+	s.run(0, "backup --adopt"+site+"--target WRITE")
 	s.acceptEmptied("check" + site + "--target WRITE")
 	s.acceptLoss("check"+site+"--target WRITE", "was empty at")
-	s.run(0, "backup --full"+site+"--ship WRITE")
-	s.run(0, "backup"+site+"--ship WRITE") // ships the findings of the audit
+	s.run(0, "backup --full"+site+"--target WRITE")
+	s.run(0, "backup"+site+"--target WRITE") // ships the findings of the audit
 	s.run(0, "check"+site+"--target WRITE")
 	require.NotContains(t, s.run(0, "prune -v -r WRITE --keep-last 1"), "unrepaired")
 }

@@ -109,7 +109,7 @@ func TestAnIdleLiveBackupAuditsItsTargets(t *testing.T) {
 	})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	ended, line := make(chan int, 1), strings.Fields(s.expand("zodbrepl backup --live A -r repo --ship WRITE"))
+	ended, line := make(chan int, 1), strings.Fields(s.expand("zodbrepl backup --live A -r repo --target WRITE"))
 	go func() { ended <- runUntil(ctx, line, io.Discard, io.Discard) }()
 	until(t, "the turn", func() bool { return len(held) > 0 })
 	s.upload(2, "second")
@@ -127,7 +127,7 @@ func TestTheAuditLocksAFileThatWasStoredWithoutALock(t *testing.T) {
 	s.backup()
 	s.damage("/blobs/../", slices.Clone)
 	s.later(24 * time.Hour)
-	require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "files=1")
+	require.Contains(t, s.run(0, "backup A -r repo --target WRITE"), "files=1")
 	s.requireLocked()
 }
 
@@ -148,7 +148,7 @@ func TestADamagedLiveBlobReplacesNoBackupWhoseListIsLost(t *testing.T) {
 			default:
 				live.damage(`\.blobs$`, half)
 			}
-			s.run(code, "backup --full A -r repo --ship WRITE")
+			s.run(code, "backup --full A -r repo --target WRITE")
 			require.Equal(t, good, s.read(s.stored("/blobs/../")[0]))
 		})
 	}
@@ -161,7 +161,7 @@ func TestABackupHealsItsChainInsteadOfBeginningAnother(t *testing.T) {
 	s.backup()
 	s.dir = "repo"
 	require.NoError(t, os.Remove(s.stored("deltafsz$")[0]))
-	require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "files=1")
+	require.Contains(t, s.run(0, "backup A -r repo --target WRITE"), "files=1")
 	require.Len(t, s.stored(`\.fsz$`), 1)
 }
 
@@ -187,7 +187,7 @@ func TestOneChangedDigitInTheNewestEntryIsNoOtherHistory(t *testing.T) {
 		s.damage("/log/.*1$", func(b []byte) []byte {
 			return bytes.Replace(b, []byte(`"created_at": "2`), []byte(`"created_at": "3`), 1)
 		})
-		require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "files=1", dir)
+		require.Contains(t, s.run(0, "backup A -r repo --target WRITE"), "files=1", dir)
 		s.backup()
 		s.run(0, "check A -r repo --target WRITE")
 	}
@@ -221,7 +221,7 @@ func TestATargetThatWasEmptyAgainIsAWarning(t *testing.T) {
 	s := newOffsite(t, "directory")
 	s.backup()
 	require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
-	require.Contains(t, s.run(0, "backup A -r repo --ship WRITE"), "is empty now")
+	require.Contains(t, s.run(0, "backup A -r repo --target WRITE"), "is empty now")
 	s.backup()
 	require.Contains(t, s.run(1, "check A -r repo --target WRITE"), "was filled again")
 }
@@ -380,7 +380,7 @@ func (s *offsite) shipApart() (files []string) {
 	for _, how := range []string{"", " --full"} {
 		s.upload(2, "more"+how)
 		s.run(0, "backup A -r repo"+how)
-		s.run(0, "ship -r repo --to WRITE")
+		s.run(0, "ship -r repo --target WRITE")
 	}
 	files, _ = filepath.Glob("repo/*.fsz")
 	s.later(24 * time.Hour)
@@ -411,7 +411,7 @@ func TestAShipmentHealsFromATargetThatTheBackupCannotRead(t *testing.T) {
 	require.NoError(t, errors.Join(os.Remove(list), os.Rename("keys", "hidden")))
 	require.Regexp(t, "a copy is damaged.*it was not restored: .*writer.key", s.run(0, "backup A -r repo"))
 	require.NoError(t, os.Rename("hidden", "keys"))
-	require.Contains(t, s.run(0, "ship -r repo --to WRITE"), "files were restored")
+	require.Contains(t, s.run(0, "ship -r repo --target WRITE"), "files were restored")
 	require.FileExists(t, list)
 }
 
@@ -445,7 +445,7 @@ func TestRepozoHealsItsNewestChainBeforeItGivesUp(t *testing.T) {
 				}
 				require.NotContains(t, s.run(0, line+" -f a/Data.fs --blobs a/blobs -r repo"), "full backup")
 				require.Equal(t, good, s.read(newest))
-				s.run(0, "ship -r repo --to WRITE")
+				s.run(0, "ship -r repo --target WRITE")
 			})
 		}
 	}
@@ -547,7 +547,7 @@ func TestAShipmentOfASoundRepositoryDoesNotTakeItsLock(t *testing.T) {
 	s.backup()
 	require.NoError(t, os.WriteFile("repo/notes", nil, 0o600))
 	require.NoError(t, os.Chmod(lock, 0o600)) // whoever takes it corrects that
-	s.run(0, "ship -r repo --to WRITE")
+	s.run(0, "ship -r repo --target WRITE")
 	fi, err := os.Stat(lock)
 	require.NoError(t, err)
 	require.EqualValues(t, 0o600, fi.Mode())

@@ -51,11 +51,11 @@ func TestTheStateDirectoryRecordsTheCopiesOfAReadOnlyDatabase(t *testing.T) {
 		t.Run(variable, func(t *testing.T) {
 			s := newReadOnlySite(t)
 			s.env = []string{variable + "=" + s.path("two")}
-			require.Empty(t, s.run(0, "backup --ship two/repo"))
+			require.Empty(t, s.run(0, "backup --target two/repo"))
 			require.NotContains(t, s.run(0, "check"), "unnoticed")
 			s.replace("one/repo")
 			s.replace("two/repo")
-			s.run(0, "backup --ship two/repo")
+			s.run(0, "backup --target two/repo")
 			said := s.run(1, "check --target two/repo")
 			require.Contains(t, said, "one/repo had lost its backups")
 			require.Contains(t, said, "two/repo was empty at")
@@ -88,10 +88,10 @@ func TestAHostWithoutAnyRecordSaysSoAndMarksItsRepository(t *testing.T) {
 func TestAnEmptiedTargetIsNotFilledUnaskedWithoutItsWarning(t *testing.T) {
 	s := newReadOnlySite(t)
 	s.env = []string{"HOME=" + s.path("two")}
-	s.run(0, "backup --ship two/repo")
+	s.run(0, "backup --target two/repo")
 	s.replace("two/repo")
 	require.NoError(t, os.Chmod(s.path("one/repo/hints"), 0o555))
-	step := stepIn(t, s.run(1, "backup --ship two/repo"), "ship")
+	step := stepIn(t, s.run(1, "backup --target two/repo"), "ship")
 	require.NoDirExists(t, s.path("two/repo/log"))
 	s.run(2, "check --target two/repo")
 	out, err := s.command(t.Context(), zope, step).CombinedOutput()

@@ -22,7 +22,7 @@ func TestALiveBackupAnswersAndNotifies(t *testing.T) {
 	m := newManager(t)
 	p := startWith(t, append(os.Environ(), "ZODBREPL_REFRESH=50ms", "NOTIFY_SOCKET="+m.path, "WATCHDOG_USEC=2000000"),
 		"backup", "--live", "-f", data, "-r", repo, "--blobs", blobs,
-		"--ship", target, "--http", ":0", "--max-lag", "200ms", "--webhook", hook.URL, "--ping", check.URL)
+		"--target", target, "--http", ":0", "--max-lag", "200ms", "--webhook", hook.URL, "--ping", check.URL)
 	url := "http://" + addressOf(t, p)
 	healthy := func(want int, part string) func() bool {
 		return func() bool {

@@ -20,7 +20,7 @@ func TestARepositoryThatIsLostAsABackupStartsContinuesTheHistoryOfItsTarget(t *t
 	data, repo, target := filepath.Join(dir, "Data.fs"), filepath.Join(dir, "repo"), filepath.Join(dir, "target")
 	require.NoError(t, os.Mkdir(repo, 0o755))
 	require.NoError(t, os.Mkdir(target, 0o755))
-	backup := []string{"zodbrepl", "backup", "-f", data, "-r", repo, "--ship", target}
+	backup := []string{"zodbrepl", "backup", "-f", data, "-r", repo, "--target", target}
 	require.NoError(t, grow(data, true, 2, 300, "", false))
 	require.NoError(t, execute(t.Context(), backup, io.Discard, io.Discard))
 	require.NoError(t, grow(data, false, 1, 300, "", false))

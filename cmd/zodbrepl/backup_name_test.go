@@ -16,7 +16,7 @@ func TestANameWaitsForTheLocksOfOtherRuns(t *testing.T) {
 	repo, target, data := backend.Dir(t.TempDir()), backend.Dir(t.TempDir()), filepath.Join(t.TempDir(), "Data.fs")
 	require.Zero(t, runGrow([]string{"grow", "-create", data}, io.Discard, io.Discard))
 	backUp := func(more ...string) int {
-		return run(append([]string{"zodbrepl", "backup", "-f", data, "-r", string(repo), "--ship", string(target)},
+		return run(append([]string{"zodbrepl", "backup", "-f", data, "-r", string(repo), "--target", string(target)},
 			more...), io.Discard, io.Discard)
 	}
 	require.Zero(t, backUp())

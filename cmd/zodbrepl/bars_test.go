@@ -88,7 +88,7 @@ func TestShipShowsABarForEachTargetAtATerminal(t *testing.T) {
 	require.NoError(t, os.Mkdir(there, 0o755))
 	tty, shown := terminal(t)
 	// Slow enough for a bar to be drawn.
-	code := run([]string{"zodbrepl", "ship", "-r", "repo", "--to", p.url(), "--to", there, "--limit-rate", "2M", "-v"},
+	code := run([]string{"zodbrepl", "ship", "-r", "repo", "--target", p.url(), "--target", there, "--limit-rate", "2M", "-v"},
 		&bytes.Buffer{}, tty)
 	text := shown()
 	require.Zero(t, code, text)
@@ -101,8 +101,8 @@ func TestShipShowsABarForEachTargetAtATerminal(t *testing.T) {
 
 func TestShipShowsNoBarsElsewhere(t *testing.T) {
 	p := newPair(t, sshtest.Options{})
-	_, stderr := p.run(0, "ship", "-r", "repo", "--to", p.url())
+	_, stderr := p.run(0, "ship", "-r", "repo", "--target", p.url())
 	require.Empty(t, stderr)
-	_, stderr = p.run(0, "ship", "-v", "-r", "repo", "--to", p.url())
+	_, stderr = p.run(0, "ship", "-v", "-r", "repo", "--target", p.url())
 	require.NotContains(t, stderr, "\x1b")
 }

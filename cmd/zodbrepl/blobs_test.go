@@ -100,9 +100,9 @@ func TestTheBlobsOfEncryptedRecordsAreBackedUp(t *testing.T) {
 	inEmptyDirectory(t, "repo", "target")
 	s := newBlobSite(t, "site", encryptedBlob)
 	lost := s.upload(1, "one")
-	success(t, s.with("backup", "--ship", "target")...)
+	success(t, s.with("backup", "--target", "target")...)
 	s.upload(2, "two")
-	require.Empty(t, outputOf(t, s.with("backup", "--ship", "target")...))
+	require.Empty(t, outputOf(t, s.with("backup", "--target", "target")...))
 	require.Equal(t, []string{"one", "two"}, recoveredBlobs(t, "target"))
 	require.Contains(t, outputOf(t, "drill", "-v", "-r", "target", "--scratch", t.TempDir()), "2 blobs")
 	require.Contains(t, outputOf(t, "recover", "-r", "repo", "-o", "bare.fs"), "may refer to blobs")
@@ -129,7 +129,7 @@ func TestARepositoryWithoutTheBlobsOfEncryptedRecordsGetsThem(t *testing.T) {
 	watch := []string{"watch", "--once", "--from", "target", "--data", "standby.fs", "--blobs", "standby"}
 	for oid, content := range []string{"one", "two"} {
 		s.upload(filestorage.OID(oid), content)
-		require.Contains(t, outputOf(t, "backup", "-f", s.data, "-r", "repo", "--ship", "target"),
+		require.Contains(t, outputOf(t, "backup", "-f", s.data, "-r", "repo", "--target", "target"),
 			"may refer to blobs")
 	}
 	require.Contains(t, failure(t, "check", "-f", s.data, "-r", "repo", "--min-free", "1"),
@@ -143,7 +143,7 @@ func TestARepositoryWithoutTheBlobsOfEncryptedRecordsGetsThem(t *testing.T) {
 	require.Equal(t, []string{"one", "two"}, blobsIn(t, "copy/blobs"))
 	require.Contains(t, outputOf(t, "recover", "-r", "repo", "-o", "new.fs", "--blobs", "new"), "lists none")
 
-	success(t, s.with("backup", "--ship", "target")...)
+	success(t, s.with("backup", "--target", "target")...)
 	require.Equal(t, []string{"one", "two"}, recoveredBlobs(t, "target"))
 	success(t, watch...)
 	require.Equal(t, []string{"one", "two"}, blobsIn(t, "standby"))
@@ -154,7 +154,7 @@ func TestRejoinKeepsTheBlobsOfEncryptedRecords(t *testing.T) {
 	inEmptyDirectory(t, "repo", "target")
 	s := newBlobSite(t, "site", encryptedBlob)
 	s.upload(1, "shared")
-	success(t, s.with("backup", "--ship", "target")...)
+	success(t, s.with("backup", "--target", "target")...)
 	success(t, "watch", "--once", "--from", "target", "--data", "standby.fs", "--blobs", "standby")
 	s.upload(2, "only here")
 	require.Contains(t, outputOf(t, "promote", "--data", "standby.fs"), "has all 1 that")

@@ -56,9 +56,9 @@ func TestCommandsWorkWhereNoChownIsPossible(t *testing.T) {
 			t.Parallel()
 			c := newContainer(t, prefix)
 			require.NoError(t, os.Mkdir(c.path("one/blobs"), 0o755))
-			for _, line := range []string{"backup -f one/Data.fs --blobs one/blobs -r one/repo --ship two/repo",
+			for _, line := range []string{"backup -f one/Data.fs --blobs one/blobs -r one/repo --target two/repo",
 				"watch --once --from two/repo -f two/Data.fs --blobs two/blobs", "promote -f two/Data.fs",
-				"backup -f two/Data.fs -r two/repo --ship one/repo", "index -f one/Data.fs",
+				"backup -f two/Data.fs -r two/repo --target one/repo", "index -f one/Data.fs",
 				"rejoin -f one/Data.fs --from one/repo", "recover -r one/repo -o two/new.fs --blobs two/new.blobs"} {
 				c.must(line)
 			}

@@ -16,7 +16,7 @@ func failedBack(t *testing.T) *offsite {
 	s.backup()
 	s.run(0, "watch --once B --from READ")
 	s.run(0, "promote B --from READ")
-	s.run(0, "backup B -r b/repo --ship WRITE")
+	s.run(0, "backup B -r b/repo --target WRITE")
 	s.run(0, "rejoin A --from READ")
 	s.run(0, "watch --once A --from READ")
 	return s
@@ -26,7 +26,7 @@ func TestAHostThatHasRejoinedTakesNoNameOfTheOtherMaster(t *testing.T) {
 	s := failedBack(t)
 	s.run(0, "promote A --from READ")
 	s.upload(2, "more")
-	s.run(0, "backup A -r repo --ship WRITE")
+	s.run(0, "backup A -r repo --target WRITE")
 }
 
 // The repository has an entry of the same number as the target, which only closes the epoch.
@@ -36,7 +36,7 @@ func TestAFileOfTheMasterInBetweenIsNotQuarantined(t *testing.T) {
 	require.NoError(t, os.WriteFile("a/Data.fs.zodbrepl", state, 0o640)) // as the rejoin of a release has left it
 	s.run(0, "promote A --from READ")
 	s.upload(2, "more")
-	require.Contains(t, s.run(4, "backup A -r repo --ship WRITE"), "belongs to the entry 00002-0000000001")
-	s.run(0, "backup A -r repo --ship WRITE --full")
+	require.Contains(t, s.run(4, "backup A -r repo --target WRITE"), "belongs to the entry 00002-0000000001")
+	s.run(0, "backup A -r repo --target WRITE --full")
 	s.run(0, "verify -r READ")
 }

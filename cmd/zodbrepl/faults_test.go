@@ -36,11 +36,11 @@ func busySite(t *testing.T, dir string) {
 			more...)...)
 	}
 	commit()
-	backup("--ship", "in")
+	backup("--target", "in")
 	zodbrepl(t, "watch", "--once", "--from", "in", "--data", "standby/Data.fs", "--blobs", "standby/blobs")
 	zodbrepl(t, "recover", "-r", "in", "-o", "out/Data.fs", "--blobs", "out/blobs")
 	commit()
-	backup("--ship", "in")
+	backup("--target", "in")
 	commit()
 	backup()
 	commit()
@@ -55,8 +55,8 @@ func TestAnErrorOfAPlaceHasARemedy(t *testing.T) {
 	commands := []string{
 		"backup -f master/Data.fs -r repo --no-blobs",
 		"backup -f master/Data.fs -r repo --blobs master/blobs",
-		"backup -f master/Data.fs -r repo --ship in --blobs master/blobs",
-		"ship -r repo --to in",
+		"backup -f master/Data.fs -r repo --target in --blobs master/blobs",
+		"ship -r repo --target in",
 		"watch --once --from in --data standby/Data.fs",
 		"promote --wait 1ms --data standby/Data.fs --from in",
 		"handover --wait 1ms --data master/Data.fs -r repo --to in",

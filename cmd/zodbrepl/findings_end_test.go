@@ -30,7 +30,7 @@ func TestTheFindingOfAnyCommandEndsWithTheNextAudit(t *testing.T) {
 		{"recover -r repo -o out/Data.fs --blobs out/blobs", `deltafsz$`, flipLast},
 		{"recover -r repo -o out/Data.fs --blobs out/blobs", `/blobs/../`, flipLast},
 		{"watch --once B --from repo --node-name b", `deltafsz$`, flipLast},
-		{"ship -r repo --to b/repo", `\.blobs$`, flipLast},
+		{"ship -r repo --target b/repo", `\.blobs$`, flipLast},
 		{"verify -r repo --node-name b", `/blobs/../`, flipLast},
 		{"verify -r repo", `/log/.*0$`, half},
 	} {

@@ -19,7 +19,7 @@ func newSiteWithLostMaster(t *testing.T, kind finding.Kind) *nightly {
 	require.NoError(t, finding.Open(t.Context(), s.data, nil).Add(t.Context(), damage))
 	s.configure("keep-last: 1\nprune-targets: true\ntargets: [TARGET]") // its successor inherits no longer policy
 	s.run(0, "ship")
-	s.run(0, "ship -r TARGET --to out --all --node-name relay --prune-targets=false")
+	s.run(0, "ship -r TARGET --target out --all --node-name relay --prune-targets=false")
 
 	s.run(0, "watch B --from TARGET --once --node-name b")
 	require.NoError(t, errors.Join(os.RemoveAll("a"), os.RemoveAll("repo"), os.Mkdir("repo", 0o750)))
@@ -38,7 +38,7 @@ func TestTheHoldForTheDamageOfALostMasterEndsWithAnExaminationOfItsSuccessor(t *
 				s.run(0, "backup B -r repo --node-name b")
 			}
 			relay := func() {
-				s.run(0, "ship -r TARGET --to out --node-name relay --prune-targets=false")
+				s.run(0, "ship -r TARGET --target out --node-name relay --prune-targets=false")
 				s.run(0, "prune -r out --keep-last 1")
 			}
 			before := s.chains(s.dir)

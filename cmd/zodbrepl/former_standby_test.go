@@ -82,7 +82,7 @@ func TestARelayEndsTheStatusOfAStandbyThatMovesAlongItsCascade(t *testing.T) {
 	s := newReportedSite(t, "TARGET", "targets: [TARGET]")
 	for range 2 {
 		s.nights(1, 1, "backup --full")
-		s.run(0, "ship -r TARGET --to out --node-name relay --prune-targets=false")
+		s.run(0, "ship -r TARGET --target out --node-name relay --prune-targets=false")
 		s.run(0, "watch B --once --node-name b --from out")
 	}
 	s.nights(2, 1, "backup --full")

@@ -62,7 +62,7 @@ func TestTheNextPruneFinishesOneThatDiedWhileItMadeSpace(t *testing.T) {
 	// It removes the hint, two deltas, and then a base and its patch, each after its .dat.
 	for _, removed := range []int{2, 4, 5, 7} {
 		s := newPacking(t, "directory", 1)
-		s.run(0, "backup --full A -r repo --ship WRITE")
+		s.run(0, "backup --full A -r repo --target WRITE")
 
 		ctx := crashpoint.With(t.Context(), func(string) {
 			if removed--; removed == 0 {

@@ -45,7 +45,7 @@ func (s hostileSite) commands() [][]string {
 		{"repozo", "-V", "-r", s.repo},
 		{"status", "--data", s.standby, "--from", s.repo},
 		{"diff", s.standby, s.repo},
-		{"ship", "-r", s.repo, "--to", s.target},
+		{"ship", "-r", s.repo, "--target", s.target},
 		{"watch", "--once", "--from", s.repo, "--data", s.standby},
 		{"backup", "-f", s.data, "-r", s.repo},
 		{"promote", "--data", s.standby, "--from", s.repo},
@@ -59,7 +59,7 @@ func newSite(t *testing.T) hostileSite {
 	}
 	require.NoError(t, grow(s.data, true, 5, 300, "2026-01-01T00:00:00Z", false))
 	zodbrepl(t, "backup", "-f", s.data, "-r", s.repo)
-	zodbrepl(t, "ship", "-r", s.repo, "--to", s.target)
+	zodbrepl(t, "ship", "-r", s.repo, "--target", s.target)
 	zodbrepl(t, "watch", "--once", "--from", s.repo, "--data", s.standby)
 	for range 2 {
 		require.NoError(t, grow(s.data, false, 1, 300, "", false))

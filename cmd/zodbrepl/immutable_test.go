@@ -48,7 +48,7 @@ func (s *offsite) immutablePage() string {
 
 // commitLive leaves a commit and its blob in the journal of the bucket, and in no increment.
 func (s *offsite) commitLive() {
-	live := s.start("backup --live A -r repo --ship WRITE")
+	live := s.start("backup --live A -r repo --target WRITE")
 	until(s.t, "a journal", func() bool { return app.IsPresent("repo/journal") })
 	s.upload(9, "live")
 	until(s.t, "the commit in the bucket", func() bool {
@@ -98,7 +98,7 @@ func breakIn(t *testing.T, s *offsite, account s3test.Account) {
 	s.run(0, "backup A -r repo --name second")
 	second := s.read(s.data)
 	s.upload(3, "third")
-	s.run(0, "backup --full A -r repo --ship WRITE")
+	s.run(0, "backup --full A -r repo --target WRITE")
 	s.commitLive()
 	s.words["PAST"] = s.words["READ"] + "&as-of=" + time.Now().Format(time.RFC3339)
 	listed := s.run(0, "log -r PAST") // waits for the end of the second
@@ -123,8 +123,8 @@ func TestImmutableNewestChainOutlastsTheUnlockedOnes(t *testing.T) {
 	s := newImmutable(t, "encrypted bucket")
 	s.backup()
 	s.upload(2, "second")
-	s.run(0, "backup --full A -r repo --ship WRITE")
-	s.run(0, "ship -r repo --to WRITE&lock=1d")
+	s.run(0, "backup --full A -r repo --target WRITE")
+	s.run(0, "ship -r repo --target WRITE&lock=1d")
 	s.requireLocked()
 	require.Equal(t, 1, strings.Count(s.run(0, "log --json -r PAST"), ".fsz"), "the first chain had no lock")
 }
@@ -141,9 +141,9 @@ func TestImmutablePolicyAllowsAllWork(t *testing.T) {
 			s.commitLive()
 			s.backup()
 			s.upload(2, "second")
-			for _, line := range []string{"backup --full A -r repo --ship WRITE",
+			for _, line := range []string{"backup --full A -r repo --target WRITE",
 				"watch --once B --from SPARE --node-name b",
-				"ship -r repo --to WRITE&keep-last=1 --prune-targets", "verify -r READ", "drill -r READ --scratch out",
+				"ship -r repo --target WRITE&keep-last=1 --prune-targets", "verify -r READ", "drill -r READ --scratch out",
 				"check A -r repo --target WRITE"} {
 				s.run(0, line)
 			}
@@ -154,7 +154,7 @@ func TestImmutablePolicyAllowsAllWork(t *testing.T) {
 			require.Len(t, s.stored("fsz$|/journal/"), 1)
 			s.run(0, "promote B --node-name b")
 			require.NotRegexp(t, "(?i)warn|not recorded", s.printed.String())
-			s.run(0, "backup B -r b/repo --ship WRITE --node-name b")
+			s.run(0, "backup B -r b/repo --target WRITE --node-name b")
 			s.requireRecovered("-r READ")
 		})
 	}
@@ -163,7 +163,7 @@ func TestImmutablePolicyAllowsAllWork(t *testing.T) {
 func TestImmutableLocksAreExtendedByAnIdleLiveBackup(t *testing.T) {
 	s := newImmutable(t, "bucket")
 	s.backup()
-	live := s.start("backup --live --increment-every 100ms A -r repo --ship WRITE&lock=1d")
+	live := s.start("backup --live --increment-every 100ms A -r repo --target WRITE&lock=1d")
 	for range 2 {
 		var hint []string
 		until(t, "a finished extension", func() bool {
@@ -176,7 +176,7 @@ func TestImmutableLocksAreExtendedByAnIdleLiveBackup(t *testing.T) {
 }
 
 func TestImmutableCheckWarnsOfLocksThatAreNotExtended(t *testing.T) {
-	const ship, check = "backup A -r repo --ship WRITE&lock=35d", "check A -r repo --target READ"
+	const ship, check = "backup A -r repo --target WRITE&lock=35d", "check A -r repo --target READ"
 	for _, kind := range offsiteKinds[:2] {
 		t.Run(kind, func(t *testing.T) {
 			s := newImmutable(t, kind)
@@ -198,7 +198,7 @@ func TestImmutableCheckWarnsOfLocksThatAreNotExtended(t *testing.T) {
 			s.run(0, check)
 			t.Setenv("ZODBREPL_NOW", time.Now().AddDate(0, 0, 36).Format(time.RFC3339))
 			require.Contains(t, s.run(1, check), "the object locks were last extended at")
-			require.Contains(t, s.run(0, "ship -r repo --to WRITE"), "no longer has lock=")
+			require.Contains(t, s.run(0, "ship -r repo --target WRITE"), "no longer has lock=")
 			s.run(0, check)
 		})
 	}
@@ -215,13 +215,13 @@ func TestImmutableExtensionThatIsKilledIsFinishedByTheNextShipment(t *testing.T)
 		}
 		return s3test.Fault{}
 	})
-	ship := s.start("ship -r repo --to WRITE&lock=1d")
+	ship := s.start("ship -r repo --target WRITE&lock=1d")
 	until(t, "the lock of a blob", reached.Load)
 	ship.stop(t, syscall.SIGKILL)
 	s.bucket.Drain()
 	s.bucket.Intercept(nil)
 	require.Contains(t, s.run(1, "check A -r repo --target WRITE"), "not all object locks")
-	s.run(0, "ship -r repo --to WRITE&lock=1d")
+	s.run(0, "ship -r repo --target WRITE&lock=1d")
 	s.run(0, "check A -r repo --target WRITE")
 	s.requireLocked()
 }

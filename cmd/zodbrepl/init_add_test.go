@@ -43,7 +43,7 @@ func TestInitAddsOnlyAnUnusedBucketToTargetsThatArePruned(t *testing.T) {
 	s.words["USED"] = store.URL("used")
 	const line = "init zeo.conf -r repo -o i.yaml --key none --target "
 	s.run(0, line+"TARGET")
-	s.run(0, "backup A -r repo --key none --ship USED")
+	s.run(0, "backup A -r repo --key none --target USED")
 	require.Contains(t, s.run(2, line+"USED"), "has earlier backups")
 	s.run(0, line+"BUCKET")
 	s.run(0, "backup --config i.yaml")

@@ -49,7 +49,7 @@ func TestFromTakesTheKeyOfItsTargetUnlessItHasAnother(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newOffsite(t, "directory")
-			s.run(0, "backup A -r repo --ship TARGET --key keys/writer.key")
+			s.run(0, "backup A -r repo --target TARGET --key keys/writer.key")
 			s.configure("from: TARGET\ntargets: ['file://TARGET?key=keys/" + c.inURL + ".key']\n" + c.setting)
 			s.run(0, "watch --once B --storage main"+c.before)
 			s.upload(2, "second")

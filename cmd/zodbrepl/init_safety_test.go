@@ -126,7 +126,7 @@ func TestARestoreWatchesAnIdleServiceAndContinuesOnlyWhenThatWasKilled(t *testin
 
 func TestARestoreShowsTheProgressOfRecoverOnlyAtATerminal(t *testing.T) {
 	h := newHosts(t)
-	h.run(0, "backup A -r repo --ship TARGET")
+	h.run(0, "backup A -r repo --target TARGET")
 	const options, bar = "--target TARGET --restore --old-master-off", `blobs +\d+ of 1, .*%`
 
 	tty, shown := terminal(t)

@@ -26,7 +26,7 @@ func (s *offsite) pipe(file string) {
 
 func TestPipedKeyServesAWholeCommand(t *testing.T) {
 	s := newOffsite(t, "encrypted directory")
-	for _, line := range []string{"backup A -r repo --ship TARGET --ship b/repo --key PIPE",
+	for _, line := range []string{"backup A -r repo --target TARGET --target b/repo --key PIPE",
 		"recover -r TARGET --at latest -o out/Data.fs --blobs out/blobs --key PIPE",
 		"verify -r file://TARGET?key=PIPE", "diff file://TARGET?key=PIPE a/Data.fs",
 		"diff TARGET a/Data.fs --key PIPE",
@@ -76,7 +76,7 @@ func TestPipedKeyReachesThePromotionAsTheOwner(t *testing.T) {
 		t.Skip("setpriv cannot drop capabilities")
 	}
 	master, target, data, keys := a.path("one/Data.fs"), a.path("one/repo"), a.path("two/Data.fs"), t.TempDir()
-	backup := []string{"backup", "-f", master, "-r", t.TempDir(), "--ship", target, "--key", keys + "/writer.key"}
+	backup := []string{"backup", "-f", master, "-r", t.TempDir(), "--target", target, "--key", keys + "/writer.key"}
 	success(t, "keygen", "-o", keys)
 	success(t, backup...)
 	success(t, "watch", "--once", "--from", target, "-f", data, "--key", keys+"/recovery.key")

@@ -29,7 +29,7 @@ func TestKeyThatDoesNotFitIsRefusedBeforeAnythingIsSent(t *testing.T) {
 			keys = append(keys, "none")
 		}
 		for _, key := range keys {
-			for _, line := range []string{"ship -r repo --to TARGET", "ship --anew -r repo --to TARGET",
+			for _, line := range []string{"ship -r repo --target TARGET", "ship --anew -r repo --target TARGET",
 				"list -r TARGET", "log -r TARGET", "verify -r TARGET", "drill -r TARGET --scratch out",
 				"recover --if-missing -r TARGET -o out/Data.fs", "prune -r TARGET --keep-last 1",
 				"export -r TARGET --oid 0 -o out/x", "rejoin A --from TARGET"} {
@@ -87,7 +87,7 @@ func TestKeySettingIsForEveryTargetAndNotForTheOwnRepository(t *testing.T) {
 	s.run(0, "check --max-drill-age 30d")
 
 	// Paths turn the configuration off, but not its key.
-	for _, line := range []string{"ship -r repo --to NEW", "backup A -r repo --ship NEW", "ship --to NEW"} {
+	for _, line := range []string{"ship -r repo --target NEW", "backup A -r repo --target NEW", "ship --target NEW"} {
 		s.words["NEW"] = t.TempDir()
 		s.run(0, line)
 		s.requireRecovered("-r NEW --key keys/recovery.key")
@@ -96,8 +96,8 @@ func TestKeySettingIsForEveryTargetAndNotForTheOwnRepository(t *testing.T) {
 	require.Regexp(t, `(?s)no such file.*not an absolute path`, s.run(0, "config check"))
 	s.configure("key: keys/writer.key\ntargets: ['s3://']")
 	s.run(2, "config check")
-	require.Contains(t, s.run(2, "ship -r repo --to out"), "whether the targets are to be encrypted")
-	s.run(2, "ship -r repo --to out --key=")
+	require.Contains(t, s.run(2, "ship -r repo --target out"), "whether the targets are to be encrypted")
+	s.run(2, "ship -r repo --target out --key=")
 	require.Empty(t, filesBelow(t, "out"))
 }
 
@@ -105,12 +105,12 @@ func TestKeyInTheEnvironmentIsAPath(t *testing.T) {
 	s := newOffsite(t, "encrypted directory")
 	t.Setenv("ZODBREPL_KEY", string(s.read("keys/recovery.key")))
 	t.Setenv("ZODBREPL_REPOSITORY", "repo")
-	for _, line := range []string{"backup A --ship TARGET", "config show"} {
+	for _, line := range []string{"backup A --target TARGET", "config show"} {
 		require.Contains(t, s.run(2, line), "not its content")
 	}
 	t.Setenv("ZODBREPL_KEY", "")
 	t.Setenv("ZODBREPL_KEY_FILE", "keys/recovery.key")
-	s.run(0, "backup A --ship TARGET")
+	s.run(0, "backup A --target TARGET")
 	s.requireRecovered("-r READ")
 	s.run(0, "diff TARGET a/Data.fs")
 }
@@ -140,19 +140,19 @@ func TestKeyIsNotLostOnTheWayToANewTarget(t *testing.T) {
 	s.words["PLAIN"] = t.TempDir()
 	s.run(0, "backup A -r repo")
 	s.configure("targets: ['WRITE', 'file://PLAIN?key=none']")
-	for _, line := range []string{"ship --to out", "ship -r repo --to out"} {
+	for _, line := range []string{"ship --target out", "ship -r repo --target out"} {
 		require.Contains(t, s.run(2, line), "--key none", "only another target's URL has a key")
 	}
 	require.Empty(t, filesBelow(t, "out"))
-	s.run(0, "ship --to out --key none")
-	s.run(0, "ship --to PLAIN --key keys/writer.key")
+	s.run(0, "ship --target out --key none")
+	s.run(0, "ship --target PLAIN --key keys/writer.key")
 	s.requireRecovered("-r file://PLAIN?key=keys/recovery.key")
 
 	t.Setenv("ZODBREPL_CONFIG", site.Absolute("b")) // nobody can read a directory as a file
-	require.Contains(t, s.run(2, "ship -r repo --to TARGET"), "--key none")
+	require.Contains(t, s.run(2, "ship -r repo --target TARGET"), "--key none")
 	require.Empty(t, s.stored(""))
-	s.run(0, "ship -r repo --to WRITE")
-	s.run(0, "ship -r repo --to out") // as in the releases
+	s.run(0, "ship -r repo --target WRITE")
+	s.run(0, "ship -r repo --target out") // as in the releases
 }
 
 func TestKeyIsNotDroppedForATargetThatWasReplaced(t *testing.T) {
@@ -160,10 +160,10 @@ func TestKeyIsNotDroppedForATargetThatWasReplaced(t *testing.T) {
 	s.backup()
 	s.run(0, "watch --once B --from READ")
 	require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir(s.dir, 0o750)))
-	require.Contains(t, s.run(2, "ship -r repo --to TARGET"), s.expand("ship to 'file://TARGET?key=none'"))
+	require.Contains(t, s.run(2, "ship -r repo --target TARGET"), s.expand("ship to 'file://TARGET?key=none'"))
 	require.Empty(t, s.stored(""))
 
-	s.run(0, "ship -r repo --to file://TARGET?key=none") // a plain repository, which anyone can make
+	s.run(0, "ship -r repo --target file://TARGET?key=none") // a plain repository, which anyone can make
 	refused := func(line string) { require.Contains(t, s.run(2, line), "is not an encrypted target", line) }
 	refused("watch --once B --from TARGET")
 	refused("repair -r TARGET --from file://" + site.Absolute("repo") + "?key=none --key keys/recovery.key")

@@ -192,10 +192,10 @@ var (
 	}
 	// ofRepository are those that read no state.
 	ofRepository = []string{
-		"ship -r OWN --to EARLIER",
-		"ship -r OWN --to EARLIER --anew",
-		"ship -r APART --to TARGET",
-		"ship -r APART --to TARGET --anew",
+		"ship -r OWN --target EARLIER",
+		"ship -r OWN --target EARLIER --anew",
+		"ship -r APART --target TARGET",
+		"ship -r APART --target TARGET --anew",
 		"recover -r TARGET -o DIR/empty/Data.fs --no-blobs",
 		"repozo -R -r TARGET -o DIR/empty/Data.fs",
 		"repozo -V -r TARGET",

@@ -35,7 +35,7 @@ func TestAStandbyStatusWithAnUnknownMemberIsRead(t *testing.T) {
 	for _, c := range []struct{ line, says string }{
 		{"status -f MASTER -r OWN --target TARGET", "/other/Data.fs"},
 		{"check -f MASTER -r OWN --target TARGET", "/other/Data.fs"},
-		{"ship -r OWN --to TARGET --json", "/other/Data.fs"},
+		{"ship -r OWN --target TARGET --json", "/other/Data.fs"},
 		{"wait --from TARGET --standbys 2 --tid " + s.State().Applied.LastTID.String(), "has transaction"},
 		{"prune -r TARGET --keep-last 1", ""},
 		{"handover -f MASTER -r OWN --to TARGET --dry-run", ""},
@@ -59,7 +59,7 @@ func TestAStandbyStatusOfALaterFormatIsNotTakenForNoStandby(t *testing.T) {
 		{"prune -r TARGET --keep-last 1", true},
 		{"handover -f MASTER -r OWN --to TARGET --dry-run", true},
 		{"promote -f STANDBY --most-advanced", true},
-		{"ship -r OWN --to TARGET --json", false},
+		{"ship -r OWN --target TARGET --json", false},
 		{"promote -f STANDBY", false},
 	} {
 		before := s.files(t, "")

@@ -108,7 +108,7 @@ func TestHowOftenACommandListsARepositoryDoesNotDependOnItsIncrements(t *testing
 		}
 	}), "the counter counts")
 
-	p.run(0, "ship", "-r", "repo", "--to", "early")
+	p.run(0, "ship", "-r", "repo", "--target", "early")
 	for _, s := range []string{"a.fs", "b.fs"} {
 		p.run(0, "watch", "--once", "--from", "early", "--data", s)
 	}
@@ -128,10 +128,10 @@ func TestHowOftenACommandListsARepositoryDoesNotDependOnItsIncrements(t *testing
 		require.LessOrEqual(t, n.files, bounds[name].files, "%s: the files", name)
 		require.LessOrEqual(t, n.log, bounds[name].log, "%s: the log", name)
 	}
-	count("ship", "mirror", 0, "ship", "-r", "repo", "--to", "mirror")
-	count("ship", "other", 0, "ship", "-r", "repo", "--to", "other")
-	count("ship, in its repository", "repo", 0, "ship", "-r", "repo", "--to", "early")
-	count("ship, nothing new", "mirror", 0, "ship", "-r", "repo", "--to", "mirror")
+	count("ship", "mirror", 0, "ship", "-r", "repo", "--target", "mirror")
+	count("ship", "other", 0, "ship", "-r", "repo", "--target", "other")
+	count("ship, in its repository", "repo", 0, "ship", "-r", "repo", "--target", "early")
+	count("ship, nothing new", "mirror", 0, "ship", "-r", "repo", "--target", "mirror")
 	count("list", "mirror", 0, "list", "-r", "mirror")
 	count("log", "mirror", 0, "log", "-r", "mirror")
 	count("verify", "mirror", 0, "verify", "-r", "mirror")

@@ -37,7 +37,7 @@ func newFailedSite(t *testing.T, kind string) *failedSite {
 	s.run(0, "backup")
 	s.run(0, "watch B --from READ --once")
 	s.run(0, "promote --data b/Data.fs")
-	s.run(0, "backup B -r b/repo --ship READ")
+	s.run(0, "backup B -r b/repo --target READ")
 
 	s.upload = blob.ID{OID: 11, TID: restoretest.CommitBlobs(t, s.g, s.blobs, 11)}
 	s.store(graphtest.SmallTree(docsOID, oddName, filestorage.OID(10), "a.pdf", fileOID),
@@ -56,7 +56,7 @@ func (s *failedSite) goOn(packs bool) {
 		require.NoError(s.t, g.Pack(tid))
 	}
 	require.NoError(s.t, g.Close())
-	s.run(0, "backup B -r b/repo --ship READ")
+	s.run(0, "backup B -r b/repo --target READ")
 }
 
 // rejoin returns the report and the saved file.
@@ -244,7 +244,7 @@ func TestAFormerMasterTakesNoNewItemOfATargetForDeleted(t *testing.T) {
 	_, err = g.Commit("other", "", graphtest.Mapping(0, "docs", docsOID, "new", filestorage.OID(9)), graphtest.Item(9))
 	require.NoError(t, err)
 	require.NoError(t, g.Close())
-	s.run(0, "backup B -r b/repo --ship READ")
+	s.run(0, "backup B -r b/repo --target READ")
 
 	require.Contains(t, s.run(0, "ls --deleted"), "1 removal found")
 }

@@ -15,7 +15,7 @@ import (
 
 func TestEveryCommandFindsAPrunedMomentOverSFTP(t *testing.T) {
 	p := newPair(t, sshtest.Options{})
-	p.run(0, "ship", "-r", "repo", "--to", p.url())
+	p.run(0, "ship", "-r", "repo", "--target", p.url())
 	at := p.clock.Add(30 * time.Minute).Format(time.RFC3339)
 	tid, err := lastOf(t.Context(), "Data.fs")
 	require.NoError(t, err)
@@ -26,7 +26,7 @@ func TestEveryCommandFindsAPrunedMomentOverSFTP(t *testing.T) {
 	p.clock = p.clock.Add(time.Hour)
 	require.NoError(t, grow("Data.fs", false, 3, 300, p.clock.Format(time.RFC3339), true))
 	p.backup()
-	p.run(0, "ship", "-r", "repo", "--to", p.url())
+	p.run(0, "ship", "-r", "repo", "--target", p.url())
 	p.run(0, "prune", "-r", "repo", "--keep-last", "1")
 
 	const said = "using another copy"

@@ -21,7 +21,7 @@ func TestOffsiteFollowsAHandoverAndBack(t *testing.T) {
 		s.words["SHARE"] = "file://" + site.Absolute("share") + "?key=" + site.Absolute("keys/recovery.key")
 		a, b := s.blobSite, blobSite{t, "b/Data.fs", "b/blobs", plainBlob}
 		const onA, onB = " A --node-name a ", " B --node-name b "
-		s.run(0, "backup"+onA+"-r repo --ship SHARE --ship WRITE")
+		s.run(0, "backup"+onA+"-r repo --target SHARE --target WRITE")
 		for i, turn := range []struct {
 			from, to         string
 			old, next        blobSite
@@ -29,12 +29,12 @@ func TestOffsiteFollowsAHandoverAndBack(t *testing.T) {
 		}{{onA, onB, a, b, "-r repo", "-r b/repo"}, {onB, onA, b, a, "-r b/repo", "-r repo"}} {
 			turn.old.upload(filestorage.OID(2+2*i), "second")
 			watch := s.start("watch" + turn.to + "--from SHARE --accept-handover --interval 50ms")
-			s.run(0, "backup"+turn.from+turn.oldRepo+" --ship SHARE --wait-for 1")
+			s.run(0, "backup"+turn.from+turn.oldRepo+" --target SHARE --wait-for 1")
 			s.run(0, "handover"+turn.from+turn.oldRepo+" --target SHARE --target WRITE --to SHARE")
 			s.printed.WriteString(watch.stderr.String())
 			s.run(0, "watch --once"+turn.from+"--from SHARE")
 			turn.next.upload(filestorage.OID(3+2*i), "second")
-			s.run(0, "backup"+turn.to+turn.newRepo+" --ship SHARE --ship WRITE")
+			s.run(0, "backup"+turn.to+turn.newRepo+" --target SHARE --target WRITE")
 			s.run(0, "check"+turn.to+turn.newRepo+" --target SHARE --target WRITE")
 			s.blobSite = turn.next
 			s.requireRecovered("-r READ")
@@ -47,14 +47,14 @@ func TestOffsiteFollowsAHandoverAndBack(t *testing.T) {
 func TestOffsiteGetsTheFullBackupThatItNeeds(t *testing.T) {
 	const onB = " B --node-name b -r b/repo "
 	for name, backUp := range map[string]func(s *offsite){
-		"from cron": func(s *offsite) { s.run(0, "backup"+onB+"--ship WRITE") },
+		"from cron": func(s *offsite) { s.run(0, "backup"+onB+"--target WRITE") },
 		"from ship": func(s *offsite) {
-			require.Contains(s.t, s.run(6, "ship --node-name b -r b/repo --to WRITE"), "needs a full backup")
+			require.Contains(s.t, s.run(6, "ship --node-name b -r b/repo --target WRITE"), "needs a full backup")
 			s.run(0, "backup"+onB)
-			s.run(0, "ship --node-name b -r b/repo --to WRITE")
+			s.run(0, "ship --node-name b -r b/repo --target WRITE")
 		},
 		"live": func(s *offsite) {
-			live := s.start("backup --live" + onB + "--ship WRITE")
+			live := s.start("backup --live" + onB + "--target WRITE")
 			until(s.t, "a second full backup", func() bool { return len(s.stored(`\.fsz$`)) == 2 })
 			s.stop(live)
 		},
@@ -64,12 +64,12 @@ func TestOffsiteGetsTheFullBackupThatItNeeds(t *testing.T) {
 			s.backup()
 			s.upload(2, "second")
 			s.run(0, "backup A -r repo")
-			s.run(0, "ship -r repo --to b/repo")
+			s.run(0, "ship -r repo --target b/repo")
 			s.run(0, "watch --once B --node-name b --from b/repo")
 			s.run(0, "promote B --node-name b")
 			require.NoError(t, errors.Join(os.MkdirAll("out/log", 0o750),
 				os.Link("b/repo/log/00002-0000000000", "out/log/00002-0000000000")))
-			s.run(0, "ship -r out --to WRITE")
+			s.run(0, "ship -r out --target WRITE")
 			s.blobSite = blobSite{t, "b/Data.fs", "b/blobs", plainBlob}
 			s.upload(3, "second")
 			s.run(0, "backup"+onB)
@@ -87,12 +87,12 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 	for _, host := range testkit.Size([]string{"a"}, []string{"a", "b", "c"}) {
 		t.Run(host, func(t *testing.T) {
 			s := newOffsite(t, "encrypted bucket")
-			s.run(0, "backup A -r repo --ship WRITE --node-name a")
+			s.run(0, "backup A -r repo --target WRITE --node-name a")
 			s.run(0, "watch --once B --from READ --node-name b")
 			s.run(0, "promote B --node-name b")
-			s.run(0, "backup B -r b/repo --ship WRITE --node-name b")
-			s.run(3, "backup A -r repo --ship WRITE --node-name a --take-over") // a stale master
-			s.run(3, "backup A -r repo --ship WRITE --node-name a --take-over")
+			s.run(0, "backup B -r b/repo --target WRITE --node-name b")
+			s.run(3, "backup A -r repo --target WRITE --node-name a --take-over") // a stale master
+			s.run(3, "backup A -r repo --target WRITE --node-name a --take-over")
 			writer := s.read("keys/writer.key")
 			for _, lost := range []string{"a", "b", "repo", "keys/writer.key"} {
 				require.NoError(t, os.RemoveAll(lost))
@@ -118,7 +118,7 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 				require.NotRegexp(t, "--take-over|--replaced|--anew", said)
 			}
 			require.Contains(t, s.run(6, "backup --take-over A -r repo"), "no history to take over")
-			require.Contains(t, s.run(3, "backup A -r repo --ship WRITE"), "backup --adopt --target ")
+			require.Contains(t, s.run(3, "backup A -r repo --target WRITE"), "backup --adopt --target ")
 			require.NotRegexp(t, "broken|missing|had no log", s.run(0, "backup --adopt"))
 			s.upload(2, "second")
 			s.run(0, "backup")

@@ -43,14 +43,14 @@ func TestAnEncryptedUploadThatIsKilledIsResumed(t *testing.T) {
 				}
 				return f
 			})
-			ship := s.start("ship -r repo --to WRITE")
+			ship := s.start("ship -r repo --target WRITE")
 			until(t, "the parts 1 and 3", func() bool { return slices.Equal(s.storedParts(), []string{"1", "3"}) })
 			ship.stop(t, syscall.SIGKILL)
 			s.bucket.Drain()
 			s.bucket.Intercept(nil)
 			s.bucket.Reset()
 
-			s.run(0, "ship -r repo --to WRITE")
+			s.run(0, "ship -r repo --target WRITE")
 			require.Equal(t, []string{"2"}, s.storedParts())
 			require.Empty(t, s.bucket.Uploads())
 			s.run(0, "verify --quick -r WRITE") // by the checksum of the ciphertext

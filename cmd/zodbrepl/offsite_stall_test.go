@@ -34,7 +34,7 @@ func TestAStalledBlobHoldsUpNoOther(t *testing.T) {
 			}
 			return f
 		})
-		ship := s.start("ship -r repo --to WRITE")
+		ship := s.start("ship -r repo --target WRITE")
 		until(t, "all other blobs", func() bool { return sent.Load() >= others })
 		ship.stop(t, syscall.SIGKILL)
 		s.bucket.Drain()

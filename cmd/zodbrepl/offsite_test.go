@@ -110,7 +110,7 @@ func (s *offsite) stop(p *process) {
 
 func (s *offsite) backup() {
 	s.t.Helper()
-	line := "backup A -r repo --ship WRITE"
+	line := "backup A -r repo --target WRITE"
 	if s.bucket != nil && !s.isEncrypted() {
 		line += " --key none"
 	}
@@ -211,7 +211,7 @@ func TestOffsiteBackupsAreReadRepairedAndPruned(t *testing.T) {
 		s.backup()
 		s.upload(2, "second")
 		s.run(0, "backup A -r repo")
-		require.Contains(t, s.run(0, "ship -v -r repo --to WRITE"), "1 increment")
+		require.Contains(t, s.run(0, "ship -v -r repo --target WRITE"), "1 increment")
 		require.Contains(t, s.run(0, "list --json -r WRITE"), ".deltafs")
 		require.Contains(t, s.run(0, "log --json -r WRITE"), ".deltafs")
 		s.run(0, "status -r WRITE")
@@ -238,12 +238,12 @@ func TestOffsiteBackupsAreReadRepairedAndPruned(t *testing.T) {
 
 		s.loseRepository()
 		s.upload(3, "third")
-		s.run(0, "backup A -r repo --ship WRITE")
+		s.run(0, "backup A -r repo --target WRITE")
 		s.requireRecovered("-r READ")
 		s.acceptEmptied("check A -r repo --target WRITE")
 		s.later(61 * time.Minute)
 		s.backup()
-		s.run(0, "backup --full A -r repo --ship WRITE")
+		s.run(0, "backup --full A -r repo --target WRITE")
 		s.run(0, "prune -r WRITE --keep-last 1")
 		require.Len(t, s.stored(`fsz$`), 1)
 		s.requireRecovered("-r READ")
@@ -253,7 +253,7 @@ func TestOffsiteBackupsAreReadRepairedAndPruned(t *testing.T) {
 func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
 	eachOffsite(t, func(t *testing.T, s *offsite) {
 		s.backup()
-		live := s.start("backup --live A -r repo --ship WRITE --http 127.0.0.1:0")
+		live := s.start("backup --live A -r repo --target WRITE --http 127.0.0.1:0")
 		watch := s.start("watch B --from READ --accept-handover --interval 50ms --node-name b")
 		s.run(0, "wait --from WRITE -f a/Data.fs")
 		until(t, "a journal", func() bool { return app.IsPresent("repo/journal") })
@@ -288,7 +288,7 @@ func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
 		s.printed.WriteString(watch.stderr.String())
 		b := blobSite{t, "b/Data.fs", "b/blobs", plainBlob}
 		b.upload(3, "third")
-		const backupOfB = "backup B -r b/repo --ship WRITE --node-name b"
+		const backupOfB = "backup B -r b/repo --target WRITE --node-name b"
 		s.run(0, backupOfB)
 		s.run(0, "watch --once A --from READ")
 		require.True(t, same(t, s.data, b.data))
@@ -297,7 +297,7 @@ func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
 		b.upload(4, "lost")
 		s.run(3, backupOfB)
 		s.upload(5, "fifth")
-		s.run(0, "backup A -r repo --ship WRITE")
+		s.run(0, "backup A -r repo --target WRITE")
 		s.run(0, "rejoin B --from READ --node-name b")
 		s.run(0, "watch --once B --from READ --node-name b")
 		require.True(t, same(t, s.data, b.data))
@@ -310,13 +310,13 @@ func TestOffsiteHostsThatShareOnlyABucketChangeRoles(t *testing.T) {
 
 func TestOffsiteLockIsNotForgottenSilently(t *testing.T) {
 	s := newOffsite(t, "locked bucket")
-	require.Contains(t, s.run(2, "backup A -r repo --ship "+strings.Replace(s.words["WRITE"], "?", "&lock=1d?", 1)),
+	require.Contains(t, s.run(2, "backup A -r repo --target "+strings.Replace(s.words["WRITE"], "?", "&lock=1d?", 1)),
 		"write ? before the first option")
-	s.run(0, "backup A -r repo --ship WRITE&lock=1d")
+	s.run(0, "backup A -r repo --target WRITE&lock=1d")
 	s.damage(`\.fsz$`, flipLast)
 	require.Contains(t, s.run(0, "repair -r READ --from repo"), "without object lock")
-	require.Contains(t, s.run(0, "ship -r repo --to WRITE"), "no longer has lock=")
-	require.Empty(t, s.run(0, "ship -r repo --to WRITE"))
+	require.Contains(t, s.run(0, "ship -r repo --target WRITE"), "no longer has lock=")
+	require.Empty(t, s.run(0, "ship -r repo --target WRITE"))
 }
 
 func TestOffsiteCheckAdvisesNoQuarantineThatShipRefuses(t *testing.T) {

@@ -32,7 +32,7 @@ func TestOptionsMayStandAnywhere(t *testing.T) {
 		"--storage backup status":      "status [{storage [backup]}] []",
 		"--name prune backup":          "backup [{name [prune]}] []",
 		"--name --version backup":      "backup [{name [--version]}] []",
-		"--to a ship --to b":           "ship [{target [a b]}] []",
+		"--to a ship --target b":           "ship [{target [a b]}] []",
 		"--file F backup":              "backup [{data [F]}] []",
 		"--json --version":             "version [{short [true]} {json [true]}] []",
 		"backup --name --":             "backup [{name [--]}] []",

@@ -155,7 +155,7 @@ func TestACopyWithPatchesServesOneWithout(t *testing.T) {
 	s.run(0, "repair -r repo --from READ")
 	require.Equal(t, whole, s.read(file))
 
-	relay := "ship -r TARGET --to plain --to file://" + site.Absolute("out") + "?patches=yes"
+	relay := "ship -r TARGET --target plain --target file://" + site.Absolute("out") + "?patches=yes"
 	s.run(0, relay)
 	s.day()
 	s.run(0, relay)
@@ -170,9 +170,9 @@ func TestAWholeFileWithOtherBytesIsNotSent(t *testing.T) {
 	s.change(newestOf(s.stored("/log/")), func(b []byte) []byte {
 		return bytes.Replace(b, []byte(`"codec_level": 6`), []byte(`"codec_level": 1`), 1)
 	})
-	require.Contains(t, s.run(6, "ship -r TARGET --to plain"), "add patches=yes")
+	require.Contains(t, s.run(6, "ship -r TARGET --target plain"), "add patches=yes")
 	require.Empty(t, s.chains("plain"))
-	s.run(0, "ship -r TARGET --to plain --patches")
+	s.run(0, "ship -r TARGET --target plain --patches")
 	s.requireRecovered("-r plain")
 }
 
@@ -209,7 +209,7 @@ func TestAPruneLeavesNoPatchWithoutItsBaseAtAnyPoint(t *testing.T) {
 		for range 3 {
 			s.day()
 		}
-		s.run(0, "backup --full A -r repo --ship WRITE")
+		s.run(0, "backup --full A -r repo --target WRITE")
 		s.day()
 		s.day()
 		root, target := s.file(s.dir, 5, 0), backend.Dir(s.dir)
@@ -277,7 +277,7 @@ func TestABaseWithALostEntryStaysUntilThePatchesOnItHaveExpired(t *testing.T) {
 				t.Run(kind+"/"+name+"/"+lost, func(t *testing.T) {
 					testkit.OneIn(t, 6)
 					s := newTwoPatches(t, kind, base.deltas)
-					s.run(0, "backup --full A -r repo --ship WRITE")
+					s.run(0, "backup --full A -r repo --target WRITE")
 					harm(s, s.stored("/log/.*" + base.entry + "$")[0])
 					s.later(400 * 24 * time.Hour) // a bucket lets a file without an entry go like one in quarantine
 
@@ -320,7 +320,7 @@ func newTwoPatches(t *testing.T, kind string, deltas int) *packing {
 func TestANameRetainsTheBasesOfItsChain(t *testing.T) {
 	s := newPacking(t, "directory", 1)
 	s.commit(s.data, 2, 50, false)
-	s.run(0, "backup A -r repo --ship WRITE --name middle")
+	s.run(0, "backup A -r repo --target WRITE --name middle")
 	s.day()
 	s.remove(s.dir + "/hints")
 	s.run(0, "repozo --backup -F -k -z -f a/Data.fs -r TARGET --blobs a/blobs")
@@ -338,7 +338,7 @@ func TestTheBasesOfAPatchAreLocked(t *testing.T) {
 	s.day()
 	s.day()
 	s.words["WRITE"] += "&lock=1d"
-	s.run(0, "ship -r repo --to WRITE")
+	s.run(0, "ship -r repo --target WRITE")
 	s.day()
 	s.requireLocked()
 	s.requireForms("PAST", "Wppp")

@@ -122,7 +122,7 @@ func TestEveryCommandWorksOnATargetWithPatches(t *testing.T) {
 			s := newPacking(t, kind, 1)
 			s.follow("READ")
 			s.commit(s.data, 2, 50, false)
-			s.run(0, "backup A -r repo --ship WRITE --name middle")
+			s.run(0, "backup A -r repo --target WRITE --name middle")
 			middle := s.read(s.data)
 			s.pack()
 			s.remove("a/Data.fs.old")
@@ -144,7 +144,7 @@ func TestEveryCommandWorksOnATargetWithPatches(t *testing.T) {
 				s.run(0, line)
 			}
 			s.requireForms("WRITE", "Wpp")
-			s.run(0, "backup --full A -r repo --ship WRITE")
+			s.run(0, "backup --full A -r repo --target WRITE")
 			s.run(0, "prune -r WRITE --keep-last 1")
 			s.requireForms("WRITE", "W")
 		})
@@ -171,7 +171,7 @@ func TestTheOptionOfATargetOverridesTheSetting(t *testing.T) {
 	s.run(0, "backup")
 	s.requireForms("TARGET", "Wp")
 	s.requireForms("plain", "WW")
-	require.Contains(t, s.run(2, "ship --to file://TARGET?patches=maybe"), "patches=maybe")
+	require.Contains(t, s.run(2, "ship --target file://TARGET?patches=maybe"), "patches=maybe")
 }
 
 func TestABackupKnowsTheOptInOfASeparateShipment(t *testing.T) {
@@ -180,7 +180,7 @@ func TestABackupKnowsTheOptInOfASeparateShipment(t *testing.T) {
 		s.pack()
 		s.run(0, line)
 	}
-	s.run(0, "ship -r repo --to WRITE")
+	s.run(0, "ship -r repo --target WRITE")
 	s.requireForms("WRITE", "Wpp")
 }
 
@@ -196,14 +196,14 @@ func TestAPackThatMustStandAloneHasNoPatch(t *testing.T) {
 		"an older standby":            {func(s *packing) { older(s, s.dir) }, "", "runs an earlier release"},
 		"an older standby that pulls": {func(s *packing) { older(s, "repo") }, "", "runs an earlier release"},
 		"an older standby in a cascade": {func(s *packing) {
-			s.run(0, "ship -r TARGET --to plain")
+			s.run(0, "ship -r TARGET --target plain")
 			older(s, "plain")
-			s.run(0, "ship -v -r TARGET --to plain")
+			s.run(0, "ship -v -r TARGET --target plain")
 		}, "", "runs an earlier release"},
 		"an older standby of a target that is down": {func(s *packing) {
-			s.run(0, "ship -r repo --to plain")
+			s.run(0, "ship -r repo --target plain")
 			older(s, "plain")
-			s.run(0, "ship -v -r repo --to plain")
+			s.run(0, "ship -v -r repo --target plain")
 			require.Contains(s.t, s.run(0, "status A -r repo --target plain"), "none is made")
 			s.remove("plain")
 		}, "", "runs an earlier release"},
@@ -217,7 +217,7 @@ func TestAPackThatMustStandAloneHasNoPatch(t *testing.T) {
 			c.before(s)
 			s.pack()
 			s.remove("a/Data.fs.old")
-			require.Empty(t, s.run(0, "backup A -r repo --ship WRITE "+c.options))
+			require.Empty(t, s.run(0, "backup A -r repo --target WRITE "+c.options))
 			s.requireForms("WRITE", "WW")
 			require.Contains(t, s.run(0, "status A -r repo"), c.why)
 			require.NotContains(t, strings.Join(filesBelow(t, "repo"), " "), ".tmp")
@@ -248,7 +248,7 @@ func TestAStackOfPatchesHasALimit(t *testing.T) {
 	for range 65 {
 		s.requireRecovered("-r READ")
 		s.pack()
-		s.run(0, fmt.Sprintf("backup A -r repo --ship WRITE --full-at %02d:00-%02[1]d:30", never.Hour()))
+		s.run(0, fmt.Sprintf("backup A -r repo --target WRITE --full-at %02d:00-%02[1]d:30", never.Hour()))
 	}
 	s.requireForms("WRITE", "W"+strings.Repeat("p", 64)+"W")
 }
@@ -282,10 +282,10 @@ func TestAPromotedStandbyContinuesATargetWithPatches(t *testing.T) {
 		s.run(0, "promote --data b/Data.fs --from READ --node-name b")
 		s.data, s.blobs = "b/Data.fs", "b/blobs"
 		for range 2 {
-			s.run(0, "backup B -r b/repo --ship WRITE --node-name b")
+			s.run(0, "backup B -r b/repo --target WRITE --node-name b")
 			s.pack()
 		}
-		s.run(0, "backup B -r b/repo --ship WRITE --node-name b")
+		s.run(0, "backup B -r b/repo --target WRITE --node-name b")
 		s.requireForms("b/repo", "WWW")
 		s.requireForms("WRITE", map[bool]string{false: "Wpppp", true: "WppWpp"}[s.isEncrypted()])
 		s.requireRecovered("-r READ")
@@ -317,7 +317,7 @@ func TestInitOptsInForNewBucketsAndEncryptedTargets(t *testing.T) {
 		t.Run(c.kind+" "+c.before, func(t *testing.T) {
 			s, code := newOffsite(t, c.kind), map[string]int{"TARGET": 1}[c.before]
 			if s.writeZEOConf(); c.before != "" {
-				s.run(0, "backup A -r repo --ship "+c.before)
+				s.run(0, "backup A -r repo --target "+c.before)
 			}
 			for range 2 {
 				s.run(code, "init zeo.conf -r repo -o i.yaml --target WRITE")

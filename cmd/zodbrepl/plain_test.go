@@ -25,7 +25,7 @@ func TestForeignTextDoesNotCommandTheTerminal(t *testing.T) {
 	require.NoError(t, grow(data, true, 1, 300, "", false))
 	for _, args := range [][]string{
 		{"list", "-r", repo}, {"verify", "-r", repo}, {"log", "-r", repo}, {"recover", "-r", repo, "-o", data + "2"},
-		{"backup", "-v", "-f", data, "-r", repo}, {"ship", "-r", repo, "--to", repo + evil}, {"inspect", data + evil},
+		{"backup", "-v", "-f", data, "-r", repo}, {"ship", "-r", repo, "--target", repo + evil}, {"inspect", data + evil},
 		{"status", "--data", data}, {"check-fs", data}, {"index", data}, {evil}, {"repozo", "-V", "-r", data},
 	} {
 		_, stdout, stderr := runHere(t, args...)
@@ -60,7 +60,7 @@ func TestForeignTextBeginsNoLine(t *testing.T) {
 	}
 	commit()
 	run("backup", "-v", "-f", master, "-r", repo)
-	run("ship", "-v", "-r", repo, "--to", target)
+	run("ship", "-v", "-r", repo, "--target", target)
 	run("watch", "-v", "--once", "--from", target, "--data", standby)
 	run("recover", "-v", "-r", repo, "-o", copied)
 	commit()
@@ -69,7 +69,7 @@ func TestForeignTextBeginsNoLine(t *testing.T) {
 	for _, args := range [][]string{
 		{"status", "--data", standby}, {"check", "--data", standby}, {"check-fs", master}, {"index", copied},
 		{"inspect", master}, {"diff", master, standby}, {"list", "-r", repo}, {"log", "-r", target},
-		{"verify", "-v", "-r", repo}, {"inspect", dir + "/missing.fs"}, {"ship", "-v", "-r", repo, "--to", target},
+		{"verify", "-v", "-r", repo}, {"inspect", dir + "/missing.fs"}, {"ship", "-v", "-r", repo, "--target", target},
 		{"export", "-r", repo, "--path", "/", "--scratch", dir, "-o", dir + "/root.zexp"},
 		{"export", "-f", master, "--path", "/" + forged, "--dry-run"},
 		{"repozo", "-V", "-v", "-r", repo}, {"backup", "-v", "-f", standby, "-r", target},

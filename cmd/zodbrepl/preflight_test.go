@@ -46,7 +46,7 @@ func TestAPreflightTriesTheConnection(t *testing.T) {
 	}
 
 	// A standby may follow a repository that its account can only read.
-	p.run(0, "ship", "-r", "repo", "--to", other.Dir)
+	p.run(0, "ship", "-r", "repo", "--target", other.Dir)
 	stdout, _ := p.run(0, "check", "--preflight", "-f", "new.fs", "--from", readOnly.URL(other.Dir))
 	require.Contains(t, stdout, "is read-only for this account")
 	require.Contains(t, stdout, "can be followed")

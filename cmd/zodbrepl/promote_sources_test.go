@@ -18,7 +18,7 @@ func TestPromoteTellsARejectedLoginFromALostRepository(t *testing.T) {
 				server := s3test.Start(t)
 				url, lost = server.URL("p"), server.URL("lost")
 			}
-			p.run(0, "ship", "-r", "repo", "--to", url)
+			p.run(0, "ship", "-r", "repo", "--target", url)
 			p.run(0, "watch", "--once", "--from", url, "--data", "standby.fs")
 			t.Run("rejected", func(t *testing.T) {
 				sshtest.NewHome(t).Trust(p.server)

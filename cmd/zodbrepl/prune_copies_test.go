@@ -89,12 +89,12 @@ func TestATargetThatIsBegunAnewMissesNoChain(t *testing.T) {
 func TestAPruneAfterABackupHealsTheTargetOfAnotherJob(t *testing.T) {
 	s := newOffsite(t, "directory")
 	require.NoError(t, os.Mkdir("share", 0o750))
-	s.run(0, "backup A -r repo --ship share")
-	s.run(0, "ship -r repo --to WRITE")
+	s.run(0, "backup A -r repo --target share")
+	s.run(0, "ship -r repo --target WRITE")
 	s.damage("fsz$", flipLast)
 	s.upload(2, "more")
 	t.Setenv("ZODBREPL_KEEP_LAST", "1")
-	require.Contains(t, s.run(0, "backup A -r repo --ship share --full --prune"), "were restored")
+	require.Contains(t, s.run(0, "backup A -r repo --target share --full --prune"), "were restored")
 	s.run(0, "verify -r WRITE")
 }
 
@@ -152,7 +152,7 @@ func TestAPruneWithAPathKnowsThePoliciesOfTheOtherCopies(t *testing.T) {
 		s.nights(2, 1, "backup --full")
 		require.NoError(t, os.RemoveAll("repo"))
 		require.NoError(t, os.Mkdir("repo", 0o750))
-		s.run(0, "backup A -r repo --ship WRITE")
+		s.run(0, "backup A -r repo --target WRITE")
 		require.Len(t, s.chains("repo"), 1)
 		retained := s.chains(s.dir)[1:]
 		require.Len(t, retained, 2)

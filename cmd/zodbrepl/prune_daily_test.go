@@ -35,7 +35,7 @@ func TestATargetOnAnotherHostIsPrunedOnceADay(t *testing.T) {
 		t.Helper()
 		lists.Store(0)
 		files.Store(0)
-		_, stderr := p.run(0, append([]string{"ship", "-r", "repo", "--to", target}, options...)...)
+		_, stderr := p.run(0, append([]string{"ship", "-r", "repo", "--target", target}, options...)...)
 		require.Empty(t, regexp.MustCompile(`.*whether the target is known to be damaged.*\n`).
 			ReplaceAllString(stderr, ""), "only a cut line is worth a word")
 		return [2]int64{lists.Load(), files.Load()}

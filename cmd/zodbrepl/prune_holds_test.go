@@ -113,10 +113,10 @@ func TestDamageInTheDatabaseHoldsNoChainThatBeganAfterIt(t *testing.T) {
 func TestATargetIsToldOfLaterDamage(t *testing.T) {
 	s := newNightly(t, "directory", "")
 	for _, kind := range []finding.Kind{finding.DamagedObjects, finding.DamagedData} {
-		s.nights(2, 2, "backup --full --ship WRITE --prune-targets=false")
+		s.nights(2, 2, "backup --full --target WRITE --prune-targets=false")
 		damage := finding.New(kind, finding.Thorough, s.data, errors.New("it is damaged"))
 		require.NoError(t, finding.Open(t.Context(), s.data, nil).Add(t.Context(), damage))
-		s.run(0, "ship --to WRITE --prune-targets=false")
+		s.run(0, "ship --target WRITE --prune-targets=false")
 	}
 	require.NoError(t, os.Rename("a", "on another host"))
 	t.Setenv("ZODBREPL_CONFIG", "")
@@ -131,7 +131,7 @@ func TestARetiredTargetHoldsFewChainsAndNotForEver(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newNightly(t, "directory", "")
-			s.nights(2, 2, "backup --full --ship WRITE")
+			s.nights(2, 2, "backup --full --target WRITE")
 			before, want := s.chains("repo"), 1
 			if report != "" {
 				want = 3 // also the chain of the night that first reads the report
@@ -141,7 +141,7 @@ func TestARetiredTargetHoldsFewChainsAndNotForEver(t *testing.T) {
 				s.damage(`\.fsz$`, flipLast)
 				require.NoError(t, os.WriteFile(s.dir+"/damaged", nil, 0o600)) // so it cannot be healed
 				s.run(4, "verify -r WRITE")
-				s.run(4, "ship --to WRITE --prune-targets=false")
+				s.run(4, "ship --target WRITE --prune-targets=false")
 			}
 			require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Mkdir("new", 0o750)))
 			s.configure("keep-last: 2\nprune: true\nprune-targets: true\nmax-age: 1000d\ntargets: [new]")
@@ -164,16 +164,16 @@ func TestARetiredTargetHoldsFewChainsAndNotForEver(t *testing.T) {
 
 func TestTheReportOnATargetThatIsDownDoesNotLapse(t *testing.T) {
 	s := newNightly(t, "directory", "")
-	s.nights(2, 1, "backup --full --ship WRITE")
+	s.nights(2, 1, "backup --full --target WRITE")
 	oldest := s.chains("repo")[0]
 	s.damage(`\.fsz$`, flipLast)
 	require.NoError(t, os.WriteFile(s.dir+"/damaged", nil, 0o600))
 	s.run(4, "verify -r WRITE")
-	s.run(4, "ship --to WRITE --prune-targets=false")
+	s.run(4, "ship --target WRITE --prune-targets=false")
 	require.NoError(t, os.RemoveAll(s.dir))
 	for range 3 {
 		s.nights(1, 20, "backup --full")
-		s.run(1, "ship --to WRITE")
+		s.run(1, "ship --target WRITE")
 	}
 	require.FileExists(t, oldest)
 }

@@ -25,7 +25,7 @@ func TestPruneLeavesTheChainOfARecoveryOnAnotherHost(t *testing.T) {
 		p := newPair(t, sshtest.Options{})
 		g, err := fixtures.Open("Data.fs", fixtures.Options{NoSync: true})
 		require.NoError(t, err)
-		backup := []string{"backup", "-f", "Data.fs", "-r", "repo", "--blobs", "blobs", "--ship", p.url()}
+		backup := []string{"backup", "-f", "Data.fs", "-r", "repo", "--blobs", "blobs", "--target", p.url()}
 		old := restoretest.CommitBlobs(t, g, "blobs", 5001)
 		p.run(0, backup...)
 		require.NoError(t, g.Pack(restoretest.CommitBlobs(t, g, "blobs", 5001)))

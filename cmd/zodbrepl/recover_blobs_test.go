@@ -95,7 +95,7 @@ func TestTheGroupCanReadEveryFileInABlobDirectory(t *testing.T) {
 	s := newBlobSite(t, "site", plainBlob)
 	require.NoError(t, os.Chmod(s.blobs, 0o750))
 	s.upload(1, "one")
-	success(t, s.with("backup", "--ship", "target")...)
+	success(t, s.with("backup", "--target", "target")...)
 	success(t, "recover", "-r", "repo", "-o", "copy/Data.fs", "--blobs", "copy/blobs")
 	readable("copy/blobs")
 

@@ -57,7 +57,7 @@ func (s losingSite) loseFromChain(class string) filestorage.TID {
 	s.backup()
 	require.NoError(s.t, os.WriteFile(s.data, without, 0o640))
 	s.referTo(lostOID)
-	s.run(0, "backup A -r repo --ship WRITE --replaced")
+	s.run(0, "backup A -r repo --target WRITE --replaced")
 	return whole
 }
 
@@ -183,9 +183,9 @@ func TestTheSearchForLostObjectsDownloadsNoFileTwice(t *testing.T) {
 	testkit.Long(t, "it makes a site of its own")
 	s := newPatchedSite(t, true)
 	s.words["LATE"] = s.memory.URL("late", "key=none") // its oldest full backup is large
-	s.run(0, "backup --full --ship LATE")
+	s.run(0, "backup --full --target LATE")
 	s.store(fixtures.Record{OID: 4000, Data: recordOf("Folder", lostOID)})
-	s.run(0, "backup --ship LATE --ship WRITE")
+	s.run(0, "backup --target LATE --target WRITE")
 
 	s.requireReadOnce(4, "repair -f "+s.data+" -r READ")
 	files, again := s.count(func() { s.run(4, "repair -f "+s.data+" -r LATE") })

@@ -36,7 +36,7 @@ func (m reviewing) Run() int {
 func TestTheReviewFindsEachKindOfFault(t *testing.T) {
 	t.Chdir(t.TempDir())
 	said(t, 0, "keygen -o keys")
-	run := strings.Fields("zodbrepl backup -f /Data.fs -r /own --ship s3://b/p?region=x --key keys/writer.key")
+	run := strings.Fields("zodbrepl backup -f /Data.fs -r /own --target s3://b/p?region=x --key keys/writer.key")
 	for step, want := range map[string]string{
 		"run zodbrepl backup --full -f /Data.fs -r /own, then wait": "",
 		"zodbrepl verify reads everything":                          "",
@@ -45,7 +45,7 @@ func TestTheReviewFindsEachKindOfFault(t *testing.T) {
 		"zodbrepl repair -r /own":                                   "no other copy",
 		"zodbrepl rejoin":                                           "--data is required",
 		"zodbrepl ship --anew -r /own":                              "it has no target",
-		"zodbrepl ship -r sftp://h/x --to /own":                     "not a plain directory",
+		"zodbrepl ship -r sftp://h/x --target /own":                     "not a plain directory",
 		"zodbrepl recover -r /own -o FILE":                          "nothing says what to give",
 		"zodbrepl list -r REPOSITORY\n    for REPOSITORY, give one": "the run knows",
 		"zodbrepl list -r s3://b/p?region=x":                        "has lost its key",

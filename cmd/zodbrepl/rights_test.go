@@ -118,14 +118,14 @@ func TestRootAndTheUserOfZEOTakeTurns(t *testing.T) {
 					}
 				}
 			}
-			turns("one", "backup -f one/Data.fs -r one/repo", "ship -r one/repo --to two/repo",
+			turns("one", "backup -f one/Data.fs -r one/repo", "ship -r one/repo --target two/repo",
 				"watch --once --from two/repo --data two/Data.fs", "verify -r two/repo", "list -r two/repo",
 				"status --data two/Data.fs")
 			a.ok(0, "promote --data two/Data.fs")
-			turns("two", "promote --data two/Data.fs", "backup -f two/Data.fs -r two/repo --ship one/repo")
+			turns("two", "promote --data two/Data.fs", "backup -f two/Data.fs -r two/repo --target one/repo")
 			turns("", "rejoin --dry-run --data one/Data.fs --from two/repo || [ $? = 3 ]")
 			a.ok(0, "rejoin --data one/Data.fs --from two/repo")
-			turns("two", "backup -f two/Data.fs -r two/repo --ship one/repo",
+			turns("two", "backup -f two/Data.fs -r two/repo --target one/repo",
 				"watch --once --from one/repo --data one/Data.fs")
 
 			watch := a.command(t.Context(), zope, "watch --from one/repo --data one/Data.fs --accept-handover "+
@@ -141,7 +141,7 @@ func TestRootAndTheUserOfZEOTakeTurns(t *testing.T) {
 			require.NoError(t, watch.Wait())
 			require.Contains(t, said.String(), "the master has handed over")
 
-			turns("one", "backup -f one/Data.fs -r one/repo --ship two/repo",
+			turns("one", "backup -f one/Data.fs -r one/repo --target two/repo",
 				"watch --once --from two/repo --data two/Data.fs", "index -f one/Data.fs", "check-fs -f one/Data.fs",
 				"recover -r one/repo -o one/recovered.fs", "diff one/Data.fs one/repo")
 		})
@@ -172,7 +172,7 @@ func TestRootAndTheUserOfZEOTakeTurnsInALiveBackup(t *testing.T) {
 	a := newAccounts(t, 0o077)
 	for _, uid := range []int{0, zope, 0} {
 		a.grow("one", false)
-		backup := a.command(t.Context(), uid, "backup --live -f one/Data.fs -r one/repo --ship two/repo")
+		backup := a.command(t.Context(), uid, "backup --live -f one/Data.fs -r one/repo --target two/repo")
 		require.NoError(t, backup.Start())
 		for _, repo := range []string{"one/repo", "two/repo"} { // the standby's account reads the journal
 			require.Eventually(t, func() bool {

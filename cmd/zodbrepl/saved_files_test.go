@@ -56,6 +56,6 @@ func TestSavedConfigurationWithAnErrorDoesNotLoseItsKey(t *testing.T) {
 	for _, content := range []string{"\ufeffkey: k\nwrong", inUTF16("key: k\nwrong"), "\u00a0key: k", "\tkey: k",
 		"# comment\rkey: k\rwrong", "Key: k"} {
 		saveConfig(t, content)
-		require.Contains(t, s.run(2, "ship -r repo --to TARGET"), "whether the targets are to be encrypted")
+		require.Contains(t, s.run(2, "ship -r repo --target TARGET"), "whether the targets are to be encrypted")
 	}
 }

@@ -77,24 +77,24 @@ func (p *pair) same(name string) {
 
 func TestAStandbyFollowsWhatIsPushedAndItsPromotionEndsTheMaster(t *testing.T) {
 	p := newPair(t, sshtest.Options{})
-	p.run(0, "ship", "-r", "repo", "--to", p.url())
+	p.run(0, "ship", "-r", "repo", "--target", p.url())
 	require.NoError(t, os.Mkdir("bms2", 0o755))
 	p.run(0, "watch", "--once", "--from", p.server.Dir, "--data", "bms2/Data.fs")
 	p.same("bms2/Data.fs")
 
 	p.backup()
-	stdout, _ := p.run(0, "ship", "-v", "-r", "repo", "--to", p.url())
+	stdout, _ := p.run(0, "ship", "-v", "-r", "repo", "--target", p.url())
 	require.Contains(t, stdout, "1 increment")
 	require.Contains(t, stdout, "standby on ")
 	require.NotContains(t, stdout, "behind")
 	p.backup()
-	stdout, stderr := p.run(0, "ship", "-v", "-r", "repo", "--to", p.url())
+	stdout, stderr := p.run(0, "ship", "-v", "-r", "repo", "--target", p.url())
 	require.Contains(t, stdout, "1 increment behind, the oldest made at ", "it has not looked since")
 	require.Contains(t, stderr, "a standby lags") // the clock of the test stands in the past
 
 	p.run(0, "promote", "--data", "bms2/Data.fs", "--from", p.server.Dir)
 	p.same("bms2/Data.fs")
-	_, stderr = p.run(3, "ship", "-r", "repo", "--to", p.url())
+	_, stderr = p.run(3, "ship", "-r", "repo", "--target", p.url())
 	require.Contains(t, stderr, "was promoted (epoch 2 in")
 	_, stderr = p.run(3, "backup", "-f", "Data.fs", "-r", "repo")
 	require.Contains(t, stderr, "next: ")
@@ -126,7 +126,7 @@ func TestAStandbyPullsThroughAnAccountThatMayOnlyRead(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(stdout), &status))
 	require.Equal(t, "current", status.Condition.Name)
 
-	_, stderr := p.run(1, "ship", "-r", "repo", "--to", p.server.URL(served))
+	_, stderr := p.run(1, "ship", "-r", "repo", "--target", p.server.URL(served))
 	require.Contains(t, stderr, "cannot be written")
 	require.Contains(t, stderr, "next: give the SSH account permission")
 	require.NoFileExists(t, filepath.Join(served, "zodbrepl.lock"))
@@ -144,7 +144,7 @@ func TestOneTargetOfSeveralThatFailsIsNamedAndHoldsBackNoOther(t *testing.T) {
 		}
 		return sshtest.Pass
 	})
-	stdout, stderr := p.run(1, "ship", "--json", "-r", "repo", "--to", p.url()+"/one", "--to", p.url()+"/two", "--to",
+	stdout, stderr := p.run(1, "ship", "--json", "-r", "repo", "--target", p.url()+"/one", "--target", p.url()+"/two", "--target",
 		p.url()+"/three")
 	require.Contains(t, stderr, "target "+p.url()+"/two is full")
 	require.Contains(t, stderr, p.url()+"/three does not exist")
@@ -161,7 +161,7 @@ func TestOneTargetOfSeveralThatFailsIsNamedAndHoldsBackNoOther(t *testing.T) {
 	require.Contains(t, results[2].Error, "does not exist")
 	p.run(0, "verify", "-r", p.url()+"/one")
 	p.server.SetRule(nil)
-	p.run(0, "ship", "-r", "repo", "--to", p.url()+"/two")
+	p.run(0, "ship", "-r", "repo", "--target", p.url()+"/two")
 	p.run(0, "verify", "-r", p.url()+"/two")
 	require.NoDirExists(t, filepath.Join(p.server.Dir, "three"))
 }
@@ -200,7 +200,7 @@ func TestASiteWithBlobsIsRecoveredFromAnotherHost(t *testing.T) {
 	require.NoError(t, err)
 	restoretest.CommitBlobs(t, g, "blobs", 5001, 5002)
 	require.NoError(t, g.Close())
-	p.run(0, "backup", "-f", "Data.fs", "-r", "repo", "--blobs", "blobs", "--ship", p.url())
+	p.run(0, "backup", "-f", "Data.fs", "-r", "repo", "--blobs", "blobs", "--target", p.url())
 	recoverTo := func(code int, to string, args ...string) (stderr string) {
 		require.NoError(t, os.Mkdir(to, 0o755))
 		args = append(args, "-r", p.url(), "-o", to+"/Data.fs", "--blobs", to+"/blobs")
@@ -222,7 +222,7 @@ func TestASiteWithBlobsIsRecoveredFromAnotherHost(t *testing.T) {
 
 func TestTheNotificationsOfABackupReadTheFindingsOfAnotherHost(t *testing.T) {
 	p := newPair(t, sshtest.Options{})
-	backup := []string{"backup", "-f", "Data.fs", "-r", "repo", "--ship", p.url(), "--notify",
+	backup := []string{"backup", "-f", "Data.fs", "-r", "repo", "--target", p.url(), "--notify",
 		"echo $ZODBREPL_RESULT_EVENT >>events"}
 	p.run(0, backup...)
 	full, err := filepath.Glob(filepath.Join(p.server.Dir, "*.fsz"))

@@ -143,11 +143,11 @@ func TestASignalBeforeAServiceHasBegunIsNoFailure(t *testing.T) {
 		require.NoError(t, os.Mkdir(dir, 0o755))
 	}
 	require.NoError(t, grow("Data.fs", true, 5, 300, "", false))
-	zodbrepl(t, "backup", "-f", "Data.fs", "-r", "repo", "--ship", "share")
+	zodbrepl(t, "backup", "-f", "Data.fs", "-r", "repo", "--target", "share")
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	for _, line := range []string{
-		"backup --live -f Data.fs -r repo --ship share",
+		"backup --live -f Data.fs -r repo --target share",
 		"watch --from share --data standby.fs",
 		"serve --data Data.fs --http :0",
 		"serve --zeo ./socket -r repo --at latest --scratch .",
@@ -275,7 +275,7 @@ func TestAMasterWhoseSuccessorIsLostIsPromotedAgain(t *testing.T) {
 		require.NoError(t, os.Mkdir(dir, 0o755))
 	}
 	require.NoError(t, grow("Data.fs", true, 3, 300, "", false))
-	zodbrepl(t, "backup", "-f", "Data.fs", "-r", "repo", "--ship", "share")
+	zodbrepl(t, "backup", "-f", "Data.fs", "-r", "repo", "--target", "share")
 	holds := func(pattern, part string) bool {
 		found, err := filepath.Glob(pattern)
 		require.NoError(t, err)

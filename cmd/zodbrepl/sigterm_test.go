@@ -119,7 +119,7 @@ func TestNoCommandWaitsForAFIFOInThePlaceOfADataFs(t *testing.T) {
 
 func TestSIGTERMEndsEachCommandThatWaitsForAHook(t *testing.T) {
 	t.Parallel()
-	lines := []string{"backup -f Data.fs -r repo --before", "ship -r repo --to share --before",
+	lines := []string{"backup -f Data.fs -r repo --before", "ship -r repo --target share --before",
 		"promote -f standby.fs --before", "handover -f Data.fs -r repo --before",
 		"rejoin -f standby.fs --from repo --before", "recover -r repo -o new.fs --before",
 		"watch -f new.fs --from repo --before-replay", "backup -f Data.fs -r repo --after",

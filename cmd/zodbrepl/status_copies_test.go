@@ -129,7 +129,7 @@ func TestTheReachOfABucketCostsNoRequest(t *testing.T) {
 func TestTheOldestRecoveryPointIsTheFirstThatRecovers(t *testing.T) {
 	eachOffsite(t, func(t *testing.T, s *offsite) {
 		require.NoError(t, os.WriteFile(s.data, s.read(filepath.Join(sources, "fixtures/data/packed.fs")), 0o640))
-		s.run(0, "backup -f a/Data.fs --no-blobs -r repo --ship WRITE")
+		s.run(0, "backup -f a/Data.fs --no-blobs -r repo --target WRITE")
 		oldest := s.statusJSON("-r repo --target WRITE").Copies[1].Oldest
 		at := func(d time.Duration) string {
 			return "recover -r READ -o out/Data.fs --at " + oldest.Add(d).Format(time.RFC3339Nano)
@@ -242,7 +242,7 @@ func TestStatusNotesTheRepositoryOfAFormerMaster(t *testing.T) {
 			s.waitDays(2)
 			s.run(0, "watch --once --from TARGET"+onB)
 			s.run(0, "promote"+onB)
-			s.run(0, "backup -r b/repo --ship TARGET"+onB)
+			s.run(0, "backup -r b/repo --target TARGET"+onB)
 			s.run(0, "rejoin")
 			s.run(0, "watch --once")
 			require.Equal(t, s.chainCounts("-r TARGET"), s.chainCounts(""))

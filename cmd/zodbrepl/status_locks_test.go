@@ -11,9 +11,9 @@ import (
 func TestCheckReadsTheLocksFromTheBucket(t *testing.T) {
 	const master, alone = "check A -r repo --target WRITE&lock=1d", "check -r WRITE&lock=1d"
 	s := newImmutable(t, "encrypted bucket")
-	s.run(0, "backup A -r repo --ship WRITE&lock=1d")
+	s.run(0, "backup A -r repo --target WRITE&lock=1d")
 	s.upload(2, "second")
-	s.run(0, "backup A -r repo --ship WRITE")
+	s.run(0, "backup A -r repo --target WRITE")
 	require.Regexp(t, "has no object lock\n +next: run zodbrepl ship .*lock=1d", s.run(1, master))
 	require.Contains(t, s.run(1, alone), "has no object lock")
 	require.Contains(t, s.run(0, "status -r WRITE&lock=1d"), " encrypted, not locked")
@@ -21,10 +21,10 @@ func TestCheckReadsTheLocksFromTheBucket(t *testing.T) {
 	s.run(0, "watch --once B --from SPARE&lock=1d --node-name b")
 	require.Contains(t, s.run(0, "status B --node-name b"), "has no object lock")
 
-	s.run(0, "ship -r repo --to WRITE&lock=1d")
+	s.run(0, "ship -r repo --target WRITE&lock=1d")
 	s.run(0, alone)
 	s.upload(3, "third")
-	s.run(0, "backup A -r repo --ship WRITE&lock=1d")
+	s.run(0, "backup A -r repo --target WRITE&lock=1d")
 	s.run(0, "watch --once B --from SPARE&lock=1d --node-name b")
 	s.run(0, master)
 	s.bucket.Reset()

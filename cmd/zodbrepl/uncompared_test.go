@@ -137,7 +137,7 @@ func TestANewRepositoryComparesWithTheLogOfATarget(t *testing.T) {
 					s.run(0, "promote B --from READ")
 					data = "b/Data.fs"
 				}
-				backup := "backup -r b/repo --ship WRITE " + node
+				backup := "backup -r b/repo --target WRITE " + node
 				if isDamaged {
 					require.NoError(t, os.WriteFile(data, misspelt(good), 0o640))
 					s.run(4, backup)
@@ -172,10 +172,10 @@ func TestANewRepositoryComparesAPackedFileWithTheRecordsOfATarget(t *testing.T) 
 				if code != 0 {
 					require.NoError(t, os.WriteFile(s.data, misspelt(good), 0o640))
 				}
-				backup, check := "backup -r b/repo A --ship ", "check -r b/repo --target WRITE A"
+				backup, check := "backup -r b/repo A --target ", "check -r b/repo --target WRITE A"
 				if key == "WRITE" {
 					require.Contains(t, s.run(0, backup+key), "cannot be compared")
-					backup = "backup -r b/repo A --deep --ship "
+					backup = "backup -r b/repo A --deep --target "
 					require.Contains(t, s.run(0, backup+key), "recovery.key")
 					require.Contains(t, s.run(1, check), "recovery.key")
 				}
@@ -208,7 +208,7 @@ func TestAPromotedHostComparesWithTheChainThatItHasApplied(t *testing.T) {
 			s.run(0, "promote B --from READ")
 			harm("b/Data.fs")
 			s.run(0, "backup B -r b/repo")
-			s.run(1, "backup B -r b/repo --ship WRITE")
+			s.run(1, "backup B -r b/repo --target WRITE")
 			require.NoError(s.t, os.Rename(s.dir+".down", s.dir))
 			return "B -r b/repo"
 		},
@@ -221,7 +221,7 @@ func TestAPromotedHostComparesWithTheChainThatItHasApplied(t *testing.T) {
 		},
 		"for the second time": func(s *offsite, harm func(string)) string {
 			s.run(0, "promote B --from READ")
-			s.run(0, "backup B -r b/repo --ship WRITE")
+			s.run(0, "backup B -r b/repo --target WRITE")
 			s.run(0, "rejoin A --from READ")
 			s.run(0, "watch --once A --from READ")
 			s.run(0, "promote A --from READ")
@@ -245,13 +245,13 @@ func TestAPromotedHostComparesWithTheChainThatItHasApplied(t *testing.T) {
 					}
 				})
 				if isDamaged {
-					s.run(4, "backup --ship WRITE "+options)
+					s.run(4, "backup --target WRITE "+options)
 					s.run(2, "check --target WRITE "+options)
 					s.run(0, "repair --from READ "+options)
 					require.Equal(t, good, s.read(data))
 				}
-				require.NotContains(t, s.run(0, "backup --ship WRITE "+options), "compared")
-				require.NotContains(t, s.run(0, "backup -v --ship WRITE "+options), "comparing")
+				require.NotContains(t, s.run(0, "backup --target WRITE "+options), "compared")
+				require.NotContains(t, s.run(0, "backup -v --target WRITE "+options), "comparing")
 				s.run(0, "check --target WRITE "+options)
 				s.run(0, "recover -r READ -o out/Data.fs --blobs out/blobs")
 				require.Equal(t, good, s.read("out/Data.fs"))
@@ -282,11 +282,11 @@ func TestAChainThatExpiresBeforeAPromotedHostHasComparedItIsAFinding(t *testing.
 			if target == "WRITE" {
 				back()
 			}
-			s.run(0, "ship -r b/repo --to "+target)
+			s.run(0, "ship -r b/repo --target "+target)
 			s.run(0, "prune --keep-last 1 -r "+target)
-			s.run(0, "backup B -r b/repo --ship "+target)
+			s.run(0, "backup B -r b/repo --target "+target)
 			s.run(code, "check B -r b/repo --from b/repo")
-			s.run(0, "backup B -r b/repo --replaced --ship "+target)
+			s.run(0, "backup B -r b/repo --replaced --target "+target)
 			s.run(0, "check B -r b/repo --from b/repo")
 		})
 	}
@@ -310,25 +310,25 @@ func promotedBlind(t *testing.T) (s *offsite, good []byte, back func()) {
 func TestAComparisonThatWaitsForATargetRetainsItsChain(t *testing.T) {
 	s, good, back := promotedBlind(t)
 	s.run(0, "backup B -r b/repo")
-	s.run(1, "backup B -r b/repo --ship WRITE")
+	s.run(1, "backup B -r b/repo --target WRITE")
 	require.Contains(t, s.run(0, "status B -r b/repo"), "not been compared")
 	require.NoError(t, os.RemoveAll("b/repo/hints"))
 	back()
-	s.run(0, "ship -r b/repo --to WRITE")
+	s.run(0, "ship -r b/repo --target WRITE")
 	require.Contains(t, s.run(0, "prune -v --keep-last 1 -r WRITE"), "unrepaired")
-	s.run(4, "backup B -r b/repo --ship WRITE")
+	s.run(4, "backup B -r b/repo --target WRITE")
 	s.run(0, "repair B -r b/repo --from READ")
 	require.Equal(t, good, s.read("b/Data.fs"))
-	s.run(0, "backup B -r b/repo --ship WRITE")
+	s.run(0, "backup B -r b/repo --target WRITE")
 	s.run(0, "check B -r b/repo")
 }
 
 func TestAComparisonStopsWaitingForATargetThatIsGivenUp(t *testing.T) {
-	for _, options := range []string{"", "--replaced", "--ship out"} {
+	for _, options := range []string{"", "--replaced", "--target out"} {
 		t.Run(options, func(t *testing.T) {
 			s, _, _ := promotedBlind(t)
 			s.run(0, "backup B -r b/repo")
-			s.run(1, "backup B -r b/repo --ship WRITE")
+			s.run(1, "backup B -r b/repo --target WRITE")
 			require.Contains(t, s.run(0, "status B -r b/repo"), "not been compared")
 			s.run(0, "backup B -r b/repo "+options)
 			require.NotContains(t, s.run(0, "status B -r b/repo"), "compared")
@@ -361,7 +361,7 @@ func TestAPromotedHostWithoutTargetsComparesWithTheRepositoryThatItFollowed(t *t
 
 func TestAComparisonWithATargetThatLagsIsRepeatedWhenAnotherIsBack(t *testing.T) {
 	s := newOffsite(t, "directory")
-	s.run(0, "backup A -r repo --ship out")
+	s.run(0, "backup A -r repo --target out")
 	s.upload(2, "more")
 	s.backup()
 	s.run(0, "watch --once B --from READ")
@@ -370,7 +370,7 @@ func TestAComparisonWithATargetThatLagsIsRepeatedWhenAnotherIsBack(t *testing.T)
 	data := s.read("b/Data.fs")
 	data[bytes.LastIndex(data, []byte("Blob"))] ^= 1
 	require.NoError(t, os.WriteFile("b/Data.fs", data, 0o640))
-	const backup = "backup B -r b/repo --ship out --ship WRITE"
+	const backup = "backup B -r b/repo --target out --target WRITE"
 	require.Contains(t, s.run(1, backup+" -v"), "comparing Data.fs")
 	require.NoError(t, os.Rename(s.dir+".down", s.dir))
 	require.Contains(t, s.run(4, backup), "differs from its backup")

@@ -28,18 +28,18 @@ func TestPlainShipmentToABucketWarnsOnceUnlessItWasChosen(t *testing.T) {
 		before, settings, line string
 		warnings               int
 	}{
-		{"", "", "ship -r repo --to BUCKET", 1},
-		{"", "", "backup A -r repo --ship BUCKET --json", 1},
-		{"ship --begin -r repo --to BUCKET", "", "ship -r repo --to BUCKET", 1},
-		{"ship -r repo --to TARGET", "", "ship -r TARGET --to BUCKET", 1},
+		{"", "", "ship -r repo --target BUCKET", 1},
+		{"", "", "backup A -r repo --target BUCKET --json", 1},
+		{"ship --begin -r repo --target BUCKET", "", "ship -r repo --target BUCKET", 1},
+		{"ship -r repo --target TARGET", "", "ship -r TARGET --target BUCKET", 1},
 		{"", "targets: ['BUCKET', 'file://TARGET?key=none']", "backup", 1},
-		{"", "", "ship -r repo --to TARGET", 0},
-		{"", "", "ship -r repo --to BUCKET&key=none", 0},
-		{"", "", "ship -r repo --to BUCKET --key none", 0},
-		{"", "", "ship -r repo --to BUCKET --key keys/writer.key", 0},
+		{"", "", "ship -r repo --target TARGET", 0},
+		{"", "", "ship -r repo --target BUCKET&key=none", 0},
+		{"", "", "ship -r repo --target BUCKET --key none", 0},
+		{"", "", "ship -r repo --target BUCKET --key keys/writer.key", 0},
 		{"", "key: none\ntargets: ['BUCKET']", "backup", 0},
-		{"", "key: none", "ship -r repo --to BUCKET", 0},
-		{"", "targets: ['BUCKET&key=none']", "ship -r repo --to BUCKET", 0},
+		{"", "key: none", "ship -r repo --target BUCKET", 0},
+		{"", "targets: ['BUCKET&key=none']", "ship -r repo --target BUCKET", 0},
 	} {
 		t.Run(strconv.Itoa(i), func(t *testing.T) {
 			s, _ := withBucket(t)
@@ -59,7 +59,7 @@ func TestPlainShipmentToABucketWarnsOnceUnlessItWasChosen(t *testing.T) {
 
 func TestPlainShipmentOfALiveBackupOrAHandoverWarns(t *testing.T) {
 	s, store := withBucket(t)
-	live := s.start("backup --live A -r repo --ship BUCKET")
+	live := s.start("backup --live A -r repo --target BUCKET")
 	until(t, "a full backup in the bucket", func() (has bool) {
 		store.With(func(c *s3test.Contents) {
 			for name := range c.Objects {
@@ -71,9 +71,9 @@ func TestPlainShipmentOfALiveBackupOrAHandoverWarns(t *testing.T) {
 	s.stop(live)
 	require.Contains(t, live.stderr.String(), plainWarning)
 
-	s.run(0, "ship -r repo --to TARGET")
+	s.run(0, "ship -r repo --target TARGET")
 	s.words["OTHER"] = store.URL("other")
-	s.run(0, "ship -r TARGET --to OTHER --key none")
+	s.run(0, "ship -r TARGET --target OTHER --key none")
 	s.start("watch B --from OTHER --accept-handover --interval 20ms --node-name b")
 	s.run(0, "wait --from OTHER -f a/Data.fs")
 	s.upload(2, "second")
@@ -86,8 +86,8 @@ func TestPlainShipmentToAnyTargetWarnsOfAVariableThatGivesNoKey(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newOffsite(t, "directory")
 			t.Setenv(name, value)
-			require.Regexp(t, plainWarning+".*variable "+name+" is", s.run(0, "backup A -r repo --ship TARGET"))
-			require.Empty(t, s.run(0, "ship -r repo --to out --key none"))
+			require.Regexp(t, plainWarning+".*variable "+name+" is", s.run(0, "backup A -r repo --target TARGET"))
+			require.Empty(t, s.run(0, "ship -r repo --target out --key none"))
 		})
 	}
 }
@@ -97,28 +97,28 @@ func TestPlainPrefixWithAKeyInItsNameIsRefusedOnlyIfItIsNew(t *testing.T) {
 	s.run(0, "backup A -r repo")
 	for _, prefix := range []string{"site/key=k", "site%3Fkey%3Dk", "site:KEY=k", "site;key=k"} {
 		s.words["STRAY"] = strings.Replace(s.words["BUCKET"], "/site", "/"+prefix, 1)
-		for _, line := range []string{"ship -r repo --to STRAY", "ship --begin -r repo --to STRAY",
-			"backup A -r repo --ship STRAY", "backup A -r b/repo --ship STRAY"} {
+		for _, line := range []string{"ship -r repo --target STRAY", "ship --begin -r repo --target STRAY",
+			"backup A -r repo --target STRAY", "backup A -r b/repo --target STRAY"} {
 			require.Contains(t, s.run(2, line), "key= is part of", line)
 		}
 	}
 	require.Contains(t, s.run(2, "check --preflight A -r repo --target STRAY"), "key= is part of")
 	store.With(func(c *s3test.Contents) { require.Empty(t, c.Objects) })
 
-	s.run(0, "ship -r repo --to BUCKET")
+	s.run(0, "ship -r repo --target BUCKET")
 	store.With(func(c *s3test.Contents) {
 		for name, object := range c.Objects {
 			c.Objects[strings.Replace(name, "site/", "site;key=k/", 1)] = object
 		}
 	})
 	s.upload(2, "second")
-	s.run(0, "backup A -r repo --ship STRAY")
+	s.run(0, "backup A -r repo --target STRAY")
 	s.requireRecovered("-r STRAY")
 }
 
 func TestPlainDirectoryWithAKeyInItsNameIsNotCreatedOnAdvice(t *testing.T) {
 	eachOffsite(t, func(t *testing.T, s *offsite) {
-		const line = "backup A -r repo --ship TARGET/site;key=k"
+		const line = "backup A -r repo --target TARGET/site;key=k"
 		for range 2 { // without and with a log
 			out := s.run(1, line)
 			require.Contains(t, out, "key= is part of")

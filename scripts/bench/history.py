@@ -55,7 +55,7 @@ class History:
     def measure(self):
         often = SHORT * self.runs
         backup = "backup", "--nice", "none", "-f", self.data, "-r", self.repository
-        ship = "ship", "-r", self.repository, "--to", self.target
+        ship = "ship", "-r", self.repository, "--target", self.target
         timed([self.tools.zodbrepl, *backup], self.tools.scratch())  # it notes that the directory is in order
         theirs = self.tools.path("theirs")
         shutil.copytree(self.repository, theirs, ignore=shutil.ignore_patterns("log", "hints", "*.lock"))

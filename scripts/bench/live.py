@@ -132,7 +132,7 @@ class Site:
                                              stderr=self.log, env=self.environment))
 
     def backup(self, target):
-        self.start("backup", "--live", "-f", self.data, "-r", self.tools.path("repository"), "--ship", target,
+        self.start("backup", "--live", "-f", self.data, "-r", self.tools.path("repository"), "--target", target,
                    *(["--blobs", self.blobs] if self.blobs else []))
         time.sleep(1)
 
@@ -303,7 +303,7 @@ def cron(tools):
     """A backup each minute, reckoned from what one takes to the standby: a commit waits for it for up to a minute."""
     site, took = Site(tools), []
     try:
-        backup = [tools.zodbrepl, "backup", "-f", site.data, "-r", tools.path("repository"), "--ship",
+        backup = [tools.zodbrepl, "backup", "-f", site.data, "-r", tools.path("repository"), "--target",
                   tools.path("target")]
         subprocess.run(backup, check=True)
         site.watch()

@@ -62,7 +62,7 @@ def read_target(site: Site) -> None:
     site.run("verify", "-r", site.target)
     plain = site.tools.path("plain")
     os.mkdir(plain)
-    site.run("ship", "-r", site.target, "--to", plain, what="ship from patches to whole files")
+    site.run("ship", "-r", site.target, "--target", plain, what="ship from patches to whole files")
     name = newest_full(site.target)["file"]
     compare(os.path.join(site.repository, name), os.path.join(plain, name))
     shutil.rmtree(plain)
@@ -170,7 +170,7 @@ class Month:
             return moment("a commit on the standby", lambda: live.applied(site.standby + ".zodbrepl") == tid)
 
         site.server.line.rate = RATE
-        with (site.running("backup --live", *site.backup, "--live", "--ship", site.url),
+        with (site.running("backup --live", *site.backup, "--live", "--target", site.url),
               site.running("watch", *site.watch, "--interval", "1s")):
             arrival(site.zodb("commit", site.data).split()[0])
             site.zodb("follow", self.twin, site.data)

@@ -120,7 +120,7 @@ class Site:
         return str(timed(zodb(self.tools, *arguments), self.tools.scratch())[3])
 
     def ship(self) -> int:
-        return self.traffic("ship", "-r", self.repository, "--to", self.url)
+        return self.traffic("ship", "-r", self.repository, "--target", self.url)
 
     def edit(self) -> None:
         """Commits the change of a day, and backs it up."""

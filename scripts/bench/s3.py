@@ -113,7 +113,7 @@ class Rows:
         self.store.clear()
 
     def ship(self, url: str) -> list[str]:
-        return [self.tools.zodbrepl, "ship", "-r", self.repository, "--to", url]
+        return [self.tools.zodbrepl, "ship", "-r", self.repository, "--target", url]
 
     def recover(self, source: str) -> list[str]:
         with_blobs = ["--blobs", f"{self.out}/blobs"] if os.path.exists(self.blobs) else []
@@ -210,7 +210,7 @@ class Rows:
         site = live.Site(self.tools)
         try:
             site.commit(live.SOME, 0.1)
-            self.run(self.tools.zodbrepl, "backup", "-f", site.data, "-r", self.repository, "--ship",
+            self.run(self.tools.zodbrepl, "backup", "-f", site.data, "-r", self.repository, "--target",
                      self.store.url(delay))
             site.backup(self.store.url(delay))
             arrivals = Segments(self.store.objects, last_in_segment)

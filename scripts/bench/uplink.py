@@ -79,7 +79,7 @@ class Site:
         timed(argv, self.tools.scratch())
 
     def first_copy(self) -> list[str]:
-        return [self.tools.zodbrepl, "ship", "-r", self.repository, "--to", self.to]
+        return [self.tools.zodbrepl, "ship", "-r", self.repository, "--target", self.to]
 
     def verified_bytes(self) -> int:
         self.run(self.tools.zodbrepl, "verify", "-r", self.source)

@@ -78,7 +78,7 @@ func TestBlobsAreBackedUpBesideZODB(t *testing.T) {
 			data, blobs := filepath.Join(site, "Data.fs"), filepath.Join(site, "blobs")
 			p.grow(data, "plain")
 			backup := func(args ...string) {
-				zodbrepl(t, append([]string{"backup", "-f", data, "-r", string(repo), "--blobs", blobs, "--ship",
+				zodbrepl(t, append([]string{"backup", "-f", data, "-r", string(repo), "--blobs", blobs, "--target",
 					string(there)}, args...)...)
 			}
 			// The standby has another layout than the master.

@@ -167,7 +167,7 @@ func TestWhatIsClaimedIsOnDiskFirst(t *testing.T) {
 		require.Greater(t, first(t, backup, "name", entry), first(t, backup, "name", "fsz"), "the entry comes last")
 		require.Greater(t, first(t, backup, "name", entry), first(t, backup, listed, `\.dat`), "the entry comes last")
 
-		ship := traced(t, "ship", "-r", at("repo"), "--to", at("shared"))
+		ship := traced(t, "ship", "-r", at("repo"), "--target", at("shared"))
 		requireDurable(t, ship)
 		require.Greater(t, first(t, ship, "name", entry), first(t, ship, "name", "fsz"),
 			"the entry of %s comes last", kind)
@@ -189,7 +189,7 @@ func TestWhatIsClaimedIsOnDiskFirst(t *testing.T) {
 	}
 
 	// What has arrived is applied by the promotion.
-	traced(t, "backup", "-f", master, "-r", at("repo"), "--ship", at("shared"))
+	traced(t, "backup", "-f", master, "-r", at("repo"), "--target", at("shared"))
 	promote := traced(t, "promote", "--data", standby, "--from", at("shared"))
 	requireDurable(t, promote)
 	indexed := first(t, promote, "name", "/Data.fs.index")

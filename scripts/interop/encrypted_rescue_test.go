@@ -40,7 +40,7 @@ func TestTheRealAgeRecoversADatabaseWithoutBlobs(t *testing.T) {
 	t.Parallel()
 	data, rescue := fixturetest.Copy(t, "plain.fs"), t.TempDir()
 	_, url, _ := encryptedTarget(t, rescue)
-	zodbrepl(t, "backup", "-f", data, "-r", t.TempDir(), "--ship", url)
+	zodbrepl(t, "backup", "-f", data, "-r", t.TempDir(), "--target", url)
 	out, err := runRescue(t, rescue, "python3() { false; }\n"+rescueScript(t))
 	require.NoError(t, err, "%s", out)
 	want, err := os.ReadFile(data)
@@ -59,8 +59,8 @@ func TestTheRunbookRecoversThroughPatches(t *testing.T) {
 			for _, steps := range []string{testkit.Size("ballast", "big"), "plain undo", "pack", "plain",
 				"delete pack undo", "plain"} {
 				p.grow(data, strings.Fields(steps)...)
-				zodbrepl(t, "backup", "-f", data, "-r", repo, "--codec", codec, "--ship", url+"&patches=yes",
-					"--ship", plainURL)
+				zodbrepl(t, "backup", "-f", data, "-r", repo, "--codec", codec, "--target", url+"&patches=yes",
+					"--target", plainURL)
 			}
 			out, err := runRescue(t, sealed, rescueScript(t))
 			require.NoError(t, err, out)

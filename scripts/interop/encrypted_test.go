@@ -33,7 +33,7 @@ func TestTheRealAgeRecoversAnEncryptedTarget(t *testing.T) {
 	data, blobs := filepath.Join(site, "Data.fs"), filepath.Join(site, "blobs")
 	for _, options := range [][]string{nil, {"--full"}, nil} {
 		p.do("write blobs", call{"data": data, "directory": blobs, "keep_old": false, "seconds": 0.01, "packs": false})
-		zodbrepl(t, append([]string{"backup", "-f", data, "-r", repo, "--blobs", blobs, "--ship", url}, options...)...)
+		zodbrepl(t, append([]string{"backup", "-f", data, "-r", repo, "--blobs", blobs, "--target", url}, options...)...)
 	}
 	script := rescueScript(t)
 	cmd := exec.Command("bash", "-c", script)
@@ -57,9 +57,9 @@ func TestTheRealAgeRecoversAnEncryptedTarget(t *testing.T) {
 // usesOf returns command lines that use a target, and a repository with data.
 func usesOf(t *testing.T, target, repo, data string) [][]string {
 	return [][]string{
-		{"ship", "-r", repo, "--to", target},
-		{"ship", "-r", repo, "--to", target, "--anew"},
-		{"backup", "-f", data, "-r", repo, "--ship", target},
+		{"ship", "-r", repo, "--target", target},
+		{"ship", "-r", repo, "--target", target, "--anew"},
+		{"backup", "-f", data, "-r", repo, "--target", target},
 		{"prune", "-r", target, "--keep-last", "1"},
 		{"repair", "-r", target, "--from", repo},
 		{"verify", "-r", target},
@@ -77,7 +77,7 @@ func TestEveryCommandRefusesAnEncryptedTargetWithoutItsKey(t *testing.T) {
 	target, url, _ := encryptedTarget(t, t.TempDir())
 	begun, _, key := encryptedTarget(t, keys)
 	require.NoError(t, backend.ProveExclusive(t.Context(), encrypted.New(backend.Dir(begun), key, begun)))
-	zodbrepl(t, "backup", "-f", data, "-r", repo, "--ship", url, "--ship", plain)
+	zodbrepl(t, "backup", "-f", data, "-r", repo, "--target", url, "--target", plain)
 	otherKey := "?key=" + filepath.Join(keys, encrypted.RecoveryFile)
 	for _, c := range []struct{ name, dir, where, want string }{
 		{"no key", target, target, "no key was given"},
@@ -106,12 +106,12 @@ func TestReleasesWithoutEncryptionRefuseAnEncryptedTarget(t *testing.T) {
 	t.Parallel()
 	for _, release := range []string{firstRelease, "10db72c"} {
 		program, data, repo := built.Release(t, root, release), fixturetest.Copy(t, "blobs.fs"), t.TempDir()
-		require.NoError(t, exec.Command(program, "backup", "-f", data, "-r", repo, "--ship", t.TempDir()).Run())
+		require.NoError(t, exec.Command(program, "backup", "-f", data, "-r", repo, "--target", t.TempDir()).Run())
 		for _, hasBackups := range []bool{false, true} {
 			target, url, key := encryptedTarget(t, t.TempDir())
 			require.NoError(t, backend.ProveExclusive(t.Context(), encrypted.New(backend.Dir(target), key, url)))
 			if hasBackups {
-				zodbrepl(t, "backup", "-f", data, "-r", t.TempDir(), "--ship", url)
+				zodbrepl(t, "backup", "-f", data, "-r", t.TempDir(), "--target", url)
 			}
 			refused := func(args ...string) {
 				out, err := exec.Command(program, args...).CombinedOutput()
@@ -120,7 +120,7 @@ func TestReleasesWithoutEncryptionRefuseAnEncryptedTarget(t *testing.T) {
 				require.NotEqual(t, 2, exit.ExitCode(), "the command line is wrong: %s", out)
 			}
 			before := contents(t, target)
-			refused("ship", "-r", repo, "--to", target)
+			refused("ship", "-r", repo, "--target", target)
 			refused("backup", "-f", data, "-r", target)
 			refused("backup", "-f", data, "-r", target, "--full")
 			refused("recover", "-r", target, "-o", t.TempDir()+"/Data.fs")
@@ -129,7 +129,7 @@ func TestReleasesWithoutEncryptionRefuseAnEncryptedTarget(t *testing.T) {
 				continue
 			}
 			refused("prune", "-r", target, "--keep-last", "1", "--orphans")
-			refused("ship", "-r", repo, "--to", target, "--anew")
+			refused("ship", "-r", repo, "--target", target, "--anew")
 			moved := map[string]string{}
 			for name, content := range contents(t, target) {
 				moved[regexp.MustCompile(`/quarantine-[0-9-]+`).ReplaceAllString(name, "")] = content

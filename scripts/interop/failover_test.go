@@ -65,7 +65,7 @@ func (h *host) started() {
 // backUp does what cron does, over and over, in a process group that can be killed whole.
 func (h *host) backUp(ship string) {
 	h.t.Helper()
-	loop := fmt.Sprintf("while :; do %s backup -f %s -r %s --ship %s || exit; sleep 0.2; done", binary, h.data,
+	loop := fmt.Sprintf("while :; do %s backup -f %s -r %s --target %s || exit; sleep 0.2; done", binary, h.data,
 		h.incoming, ship)
 	h.backups = exec.Command("/bin/sh", "-c", loop)
 	h.backups.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

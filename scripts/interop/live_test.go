@@ -265,10 +265,10 @@ func TestALiveMaster(t *testing.T) {
 			history.look(t)
 		}
 		if n%2 == 0 {
-			zodbrepl(t, "backup", "-f", data, "-r", repo, "--ship", share)
+			zodbrepl(t, "backup", "-f", data, "-r", repo, "--target", share)
 		} else {
 			zodbrepl(t, "repozo", "-BzQ", "-r", repo, "-f", data)
-			zodbrepl(t, "ship", "-r", repo, "--to", share)
+			zodbrepl(t, "ship", "-r", repo, "--target", share)
 		}
 		history.look(t)
 		if history.checkPrefix(t, standby) {
@@ -285,7 +285,7 @@ func TestALiveMaster(t *testing.T) {
 	t.Logf("%d commits, %d states of the standby checked", len(acked), states)
 
 	// Quiet: everything is equal after a last backup.
-	zodbrepl(t, "backup", "-f", data, "-r", repo, "--ship", share)
+	zodbrepl(t, "backup", "-f", data, "-r", repo, "--target", share)
 	want, err := os.ReadFile(data)
 	require.NoError(t, err)
 	until(t, "the standby has everything", func() bool {
@@ -311,7 +311,7 @@ func TestALiveMaster(t *testing.T) {
 	// The master dies in the middle of commits.
 	writers = []*writer{newWriter(t, socket, "one"), newWriter(t, socket, "two")}
 	until(t, "both writers commit again", func() bool { return writers[0].count() > 5 && writers[1].count() > 5 })
-	zodbrepl(t, "backup", "-f", data, "-r", repo, "--ship", share)
+	zodbrepl(t, "backup", "-f", data, "-r", repo, "--target", share)
 	writers[0].commitsAgain(t) // these are never shipped
 	require.NoError(t, zeo.Process.Kill())
 	acked = nil
@@ -382,7 +382,7 @@ func TestALiveMaster(t *testing.T) {
 	sameBytes(t, want, out, "a recovery with the real repozo after the promotion")
 	before := contents(t, share)
 	// The first backup of the old master may still be made; it is never carried to where the new one writes.
-	r = tryAt(t, "", "backup", "-f", data, "-r", repo, "--ship", share)
+	r = tryAt(t, "", "backup", "-f", data, "-r", repo, "--target", share)
 	require.Equal(t, 3, r.code, "the stale master: %s%s", r.stdout, r.stderr)
 	require.Equal(t, before, contents(t, share))
 	for _, args := range [][]string{{"backup", "-f", data, "-r", repo}, {"backup", "-f", data, "-r", share}} {

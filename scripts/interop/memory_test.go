@@ -83,7 +83,7 @@ func takeLittleMemory(t *testing.T, data, codec string, objects int) {
 	run(t, "log", "-r", repository)
 	run(t, "verify", "-r", repository)
 	run(t, "recover", "-r", repository, "-o", filepath.Join(dir, "out.fs"))
-	run(t, "ship", "-r", repository, "--to", shipped)
+	run(t, "ship", "-r", repository, "--target", shipped)
 	standby := filepath.Join(dir, "standby.fs")
 	run(t, "watch", "--once", "--from", shipped, "--data", standby)
 	run(t, "status", "--data", standby)

@@ -50,7 +50,7 @@ func TestNothingIsBegunWhereAMountIsMissing(t *testing.T) {
 		return out
 	}
 	both, backup := []string{repo, target}, []string{"backup", "-f", data, "-r", repo}
-	shipped := append(backup, "--ship", target)
+	shipped := append(backup, "--target", target)
 	missing := func(point string) string {
 		return point + " is a mount point of /etc/fstab, and nothing is mounted there"
 	}
@@ -68,7 +68,7 @@ func TestNothingIsBegunWhereAMountIsMissing(t *testing.T) {
 
 	require.Contains(t, with(1, []string{repo}, shipped...), missing(target))
 	require.Len(t, increments(t, disk), 2, "the backup itself was made")
-	require.Contains(t, with(1, []string{repo}, "ship", "-r", repo, "--to", target), missing(target))
+	require.Contains(t, with(1, []string{repo}, "ship", "-r", repo, "--target", target), missing(target))
 
 	require.Empty(t, with(0, both, shipped...))
 	require.Equal(t, increments(t, disk), increments(t, shared))
@@ -79,7 +79,7 @@ func TestNothingIsBegunWhereAMountIsMissing(t *testing.T) {
 	_, err = g.CommitRandom(rng, 1, 100)
 	require.NoError(t, err)
 	old := contents(t, dir)
-	for _, args := range [][]string{backup, shipped, {"ship", "-r", repo, "--to", target},
+	for _, args := range [][]string{backup, shipped, {"ship", "-r", repo, "--target", target},
 		{"prune", "-r", repo, "--keep-last", "1"}} {
 		require.Contains(t, among(t, 1, fstab, []string{target}, args...), missing(repo), args)
 		require.Equal(t, old, contents(t, dir), args)

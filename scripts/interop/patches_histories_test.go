@@ -64,7 +64,7 @@ func (s seededSite) run(steps int, packTo string) string {
 
 func (s seededSite) backUp() {
 	zodbrepl(s.t, "backup", "-f", s.data("master"), "--blobs", s.blobs("master"), "-r", mkdir(s.t, s.dir, "repo"),
-		"--codec", s.codec, "--ship", withPatches(s.target()))
+		"--codec", s.codec, "--target", withPatches(s.target()))
 }
 
 func (s seededSite) follow() {

@@ -145,7 +145,7 @@ func (o outdated) backsUp(mayRemove bool, command ...string) {
 
 func (o outdated) ships() {
 	to := func(target string, options ...string) {
-		if o.leavesAlone(append([]string{"ship", "-r", o.repo, "--to", target}, options...)...).code == 0 {
+		if o.leavesAlone(append([]string{"ship", "-r", o.repo, "--target", target}, options...)...).code == 0 {
 			testkit.RequireSame(o.t, o.newest(), []byte(zodbrepl(o.t, "recover", "--stdout", "-r", target)))
 		}
 		require.Empty(o.t, patchesIn(o.t, target))
@@ -157,7 +157,7 @@ func (o outdated) ships() {
 		to(mkdir(o.t, o.dir, "all"), "--all")
 	}
 	if o.repo != o.path(ownCopy) {
-		o.leavesAlone("ship", "-r", o.path(ownCopy), "--to", o.repo)
+		o.leavesAlone("ship", "-r", o.path(ownCopy), "--target", o.repo)
 	}
 }
 
@@ -207,7 +207,7 @@ func (o outdated) promotes() {
 		require.Contains(o.t, r.stdout, "it is not known whether transactions are missing")
 		o.peer.grow(data, "plain")
 		own := mkdir(o.t, o.dir, "own")
-		require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", own, "--ship", o.repo).code)
+		require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", own, "--target", o.repo).code)
 		require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", o.repo).code)
 	}
 }
@@ -227,7 +227,7 @@ func TestEarlierReleasesRecoverNoPatchThatAPromotionHasLeftBehind(t *testing.T) 
 			zodbrepl(t, "promote", "--no-drain", "--data", standby)
 			if isOffline {
 				require.NoError(t, os.Rename(s.path("unmounted"), o.repo))
-				zodbrepl(t, "backup", "-f", standby, "-r", mkdir(t, s.dir, "new"), "--ship", o.repo)
+				zodbrepl(t, "backup", "-f", standby, "-r", mkdir(t, s.dir, "new"), "--target", o.repo)
 			}
 			if o.leavesAlone("recover", "-r", o.repo, "-o", out).code == 0 {
 				sameBytes(t, bytesOf(t, standby), out, "recovered with code 0")
@@ -242,7 +242,7 @@ func TestAStandbyOfAnEarlierReleaseGetsWholeFiles(t *testing.T) {
 		a, b := installPair(t, program, false)
 		backUp := func(target string, steps ...string) {
 			p.grow(a.data, steps...)
-			a.exits(0, a.backupArgs("--ship", target)...)
+			a.exits(0, a.backupArgs("--target", target)...)
 		}
 		follow := func() {
 			b.exits(0, "watch", "--once", "--from", b.incoming, "--data", b.data)
@@ -277,12 +277,12 @@ func TestAMasterOfAnEarlierReleaseReadsTheStatusOfTodaysStandby(t *testing.T) {
 		a, b := installPair(t, program, false)
 		for _, step := range []string{"ballast", "pack"} {
 			p.grow(a.data, "plain", step)
-			a.exits(0, a.backupArgs("--ship", b.address)...)
+			a.exits(0, a.backupArgs("--target", b.address)...)
 			b.exits(0, "watch", "--once", "--from", b.incoming, "--data", b.data)
 			b.upgrade()
 		}
 		if release == firstRelease {
-			require.Empty(t, a.exits(0, "ship", "-r", a.incoming, "--to", b.address).stderr)
+			require.Empty(t, a.exits(0, "ship", "-r", a.incoming, "--target", b.address).stderr)
 		} else {
 			r := a.exits(0, "status", "--json", "--data", a.data, "-r", a.incoming, "--target", b.address)
 			require.Contains(t, r.stdout, b.data)
@@ -293,7 +293,7 @@ func TestAMasterOfAnEarlierReleaseReadsTheStatusOfTodaysStandby(t *testing.T) {
 		a.upgrade() // the same status must announce that the standby reads patches
 		for range 2 {
 			p.grow(a.data, "plain", "pack")
-			a.exits(0, a.backupArgs("--ship", withPatches(b.address))...)
+			a.exits(0, a.backupArgs("--target", withPatches(b.address))...)
 		}
 		require.NotEmpty(t, patchesIn(t, b.incoming))
 	})

@@ -74,7 +74,7 @@ func newPackedSite(t *testing.T, p *peer, first string) *packedSite {
 	for _, steps := range []string{"ballast plain", "plain undo"} {
 		s.grow(steps)
 		s.hostWith(first).exits(0, "backup", "-f", s.data, "-r", s.path(ownCopy),
-			"--ship", s.path(plainCopy), "--ship", s.path(patchedCopy))
+			"--target", s.path(plainCopy), "--target", s.path(patchedCopy))
 	}
 	copyTree(t, s.path(patchedCopy), s.path("behind"))
 	if _, err := os.Stat(s.path("behind/log")); err != nil { // a chain of the first release is no base
@@ -109,7 +109,7 @@ func (s *packedSite) grow(steps string) {
 func (s *packedSite) backUp(steps string, options ...string) {
 	s.grow(steps)
 	zodbreplAt(s.t, s.stamp(), append([]string{"backup", "-f", s.data, "-r", s.path(ownCopy),
-		"--ship", s.path(plainCopy), "--ship", withPatches(s.path(patchedCopy))}, options...)...)
+		"--target", s.path(plainCopy), "--target", withPatches(s.path(patchedCopy))}, options...)...)
 }
 
 // failOver promotes a standby of the master's repository, and ships the promotion.
@@ -118,7 +118,7 @@ func (s *packedSite) failOver() {
 	zodbreplAt(s.t, s.stamp(), "watch", "--once", "--from", s.path(ownCopy), "--data", s.data)
 	zodbreplAt(s.t, s.stamp(), "promote", "--data", s.data)
 	zodbreplAt(s.t, s.stamp(), "ship", "-r", s.path(ownCopy),
-		"--to", s.path(plainCopy), "--to", withPatches(s.path(patchedCopy)))
+		"--target", s.path(plainCopy), "--target", withPatches(s.path(patchedCopy)))
 	require.FileExists(s.t, s.path(patchedCopy+"/log/00002-0000000000"))
 }
 

@@ -217,7 +217,7 @@ func take(t *testing.T, p *peer, turns []turn, gzip bool) (repo string) {
 	target, out := mkdir(t, dir, "target"), filepath.Join(dir, "out.fs")
 	want := p.grow(data, "plain")
 	backup(t, p, moment(len(turns)), repo, data, gzip)
-	zodbrepl(t, "ship", "-r", repo, "--to", target)
+	zodbrepl(t, "ship", "-r", repo, "--target", target)
 	p.good(later, "-V", "-r", target)
 	p.good(later, "-R", "-r", target, "-o", out)
 	sameBytes(t, want, out, "the real repozo from a target")

@@ -152,7 +152,7 @@ func (s *soak) startAll() {
 		args := []string{"backup", "--live", "-f", data, "--blobs", blobs, "--increment-every",
 			[]string{"300ms", "2s", "1h"}[s.rng.IntN(3)]}
 		if s.epoch == 1 {
-			args = append(args, "-r", filepath.Join(s.dir, "repo"), "--ship", s.share())
+			args = append(args, "-r", filepath.Join(s.dir, "repo"), "--target", s.share())
 		} else {
 			args = append(args, "-r", s.share())
 		}

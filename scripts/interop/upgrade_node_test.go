@@ -151,7 +151,7 @@ func (n *installed) replicate(standby *installed) {
 	n.t.Helper()
 	for range 2 {
 		tid := n.committed()
-		n.exits(0, n.backupArgs("--ship", standby.address)...)
+		n.exits(0, n.backupArgs("--target", standby.address)...)
 		standby.reaches(n, tid)
 	}
 }
@@ -160,7 +160,7 @@ func (n *installed) replicate(standby *installed) {
 func (n *installed) finish(standby *installed) {
 	n.t.Helper()
 	n.stopServing()
-	n.exits(0, n.backupArgs("--ship", standby.address)...)
+	n.exits(0, n.backupArgs("--target", standby.address)...)
 	want, err := os.ReadFile(n.data)
 	require.NoError(n.t, err)
 	until(n.t, "the standby has everything", func() bool { return standby.status().Position == int64(len(want)) })

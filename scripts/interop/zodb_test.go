@@ -87,7 +87,7 @@ func TestAStandbyBesideZODB(t *testing.T) {
 		grow := func(steps ...string) []byte {
 			t.Helper()
 			want := p.grow(data, steps...)
-			zodbreplAt(t, moment(stage), "backup", "-f", data, "-r", repo, "--ship", share)
+			zodbreplAt(t, moment(stage), "backup", "-f", data, "-r", repo, "--target", share)
 			stage++
 			return want
 		}

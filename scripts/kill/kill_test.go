@@ -159,7 +159,7 @@ func (w *world) ended(v *victim) {
 		allowed = nil // it stays
 	case v.name == "backup" && w.content("master/Data.fs") == nil:
 		allowed = append(allowed, 1) // the writer died in a pack
-	case v.name == "backup" && slices.Contains(v.cmd.Args, "--ship"):
+	case v.name == "backup" && slices.Contains(v.cmd.Args, "--target"):
 		allowed = append(allowed, 75) // the other ship is at it
 	case v.name == "backup":
 	case v.name == "ship":

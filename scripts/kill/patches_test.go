@@ -26,7 +26,7 @@ func (w *world) beginPatches() {
 		require.NoError(w.t, err)
 	}
 	backup := []string{"backup", "-f", w.path("master/Data.fs"), "-r", w.path("repo"), "--blobs",
-		w.path("master/blobs"), "--codec", w.codecs[0], "--ship", w.target()}
+		w.path("master/blobs"), "--codec", w.codecs[0], "--target", w.target()}
 	w.run([]int{0}, backup...)
 	require.NoError(w.t, keep(w.path("master/Data.fs"), w.path("history")))
 	require.NoError(w.t, g.Pack(g.LastTID()))

@@ -192,7 +192,7 @@ func (w *world) backupArgs() []string {
 	case 1:
 		args = append(args, "--deep")
 	case 2:
-		args = append(args, "--ship", w.target())
+		args = append(args, "--target", w.target())
 	}
 	return args
 }
@@ -200,12 +200,12 @@ func (w *world) backupArgs() []string {
 // liveArgs are those of a backup that stays. It brings commits in a journal, and often an increment.
 func (w *world) liveArgs() []string {
 	return []string{"backup", "--live", "-f", w.path("master/Data.fs"), "-r", w.path("repo"), "--blobs",
-		w.path("master/blobs"), "--ship", w.target(), "--increment-every", "300ms",
+		w.path("master/blobs"), "--target", w.target(), "--increment-every", "300ms",
 		"--codec", w.codecs[0]}
 }
 
 func (w *world) shipArgs() []string {
-	return []string{"ship", "-r", w.path("repo"), "--to", w.target()}
+	return []string{"ship", "-r", w.path("repo"), "--target", w.target()}
 }
 
 func (w *world) watchArgs(once bool) []string {

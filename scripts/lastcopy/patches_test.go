@@ -19,7 +19,7 @@ import (
 // A patch needs a codec.
 const (
 	backupPatch = "backup -f a/Data.fs --blobs a/blobs -r repo --nice none --patches"
-	shipPatch   = "ship -r repo --to file://$SITE/share?patches=yes"
+	shipPatch   = "ship -r repo --target file://$SITE/share?patches=yes"
 	recoverB    = "recover -r share -o b/Data.fs --blobs b/blobs"
 )
 

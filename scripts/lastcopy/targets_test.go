@@ -51,7 +51,7 @@ func TestNoFailingReadIsShipped(t *testing.T) {
 			s := *s
 			s.t = t
 			url, env := newTarget(t, &s)
-			line := env + " ship -r repo --to " + url
+			line := env + " ship -r repo --target " + url
 			if code, output := s.trace(tr, line); code != 0 {
 				require.True(t, tr.failed && code > 0 && !strings.Contains(output, "goroutine "), output)
 				s.run(line)

@@ -25,8 +25,8 @@ import (
 const (
 	backup    = "backup -f a/Data.fs --blobs a/blobs -r repo --codec none --nice none"
 	backupB   = "backup -f b/Data.fs --blobs b/blobs -r share --codec none --nice none"
-	live      = backup + " --live --ship share"
-	ship      = "ship -r repo --to share"
+	live      = backup + " --live --target share"
+	ship      = "ship -r repo --target share"
 	watch     = "watch --once --from share --data b/Data.fs --blobs b/blobs"
 	promote   = "promote --data b/Data.fs --drain-limit 1m"
 	handover  = "handover --data a/Data.fs --blobs a/blobs -r repo --to share"
@@ -454,7 +454,7 @@ var trials = map[string]func(s *site) trial{
 		newest := s.nextChain()
 		s.run(ship)
 		s.damage("share/*.fs")
-		return trial{line: "ship -r repo --prune-targets --to file://$SITE/share?keep-last=1",
+		return trial{line: "ship -r repo --prune-targets --target file://$SITE/share?keep-last=1",
 			loss: func(int) error {
 				if s.recovers("share", newest) == nil { // an audit that cannot read its record runs, and heals first
 					return nil

@@ -16,7 +16,7 @@ import (
 // The sample of a release has the record beside Data.fs. A user who cannot write there leaves these two forms instead,
 // which the archive of a site does not hold. Release 1.0.0 wrote them on the host bms1, for
 //
-//	zodbrepl backup -f /srv/zeo/Data.fs -r /srv/repo --ship /srv/target
+//	zodbrepl backup -f /srv/zeo/Data.fs -r /srv/repo --target /srv/target
 const (
 	releasedRecordName = "zodbrepl/repo-203fce37fbfc82f3.zodbrepl-copies"
 	releasedRecord     = `{"host":"bms1","inode":6,"repositories":["203fce37fbfc82f3"],` +

@@ -43,7 +43,7 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 		run(t, binary, "backup", "-f", data, "-r", repo)
 	}
 	grow()
-	run(t, binary, "ship", "-r", repo, "--to", silent, "--to", other)
+	run(t, binary, "ship", "-r", repo, "--target", silent, "--target", other)
 	standby := filepath.Join(t.TempDir(), "Data.fs")
 	run(t, binary, "watch", "--once", "--data", standby, "--from", silent)
 	grow()
@@ -84,14 +84,14 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 		require.Contains(t, string(out), silent, "%v", args)
 		t.Logf("%v: %s\n%s", args[0], time.Since(begun).Round(time.Second), out)
 	}
-	ship := exec.Command(binary, "ship", "-r", repo, "--to", silent, "--to", other)
+	ship := exec.Command(binary, "ship", "-r", repo, "--target", silent, "--target", other)
 	out, err := os.CreateTemp(t.TempDir(), "")
 	require.NoError(t, err)
 	ship.Stderr = out
 	require.NoError(t, ship.Start())
 	entry := filepath.Join(other, "log", "00001-0000000002")
 	require.Eventually(t, func() bool { _, err := os.Stat(entry); return err == nil }, limit, 50*time.Millisecond)
-	ends(75, "which holds the lock", "ship", "-r", repo, "--to", silent)
+	ends(75, "which holds the lock", "ship", "-r", repo, "--target", silent)
 	begun := time.Now()
 	require.NoError(t, ship.Process.Signal(syscall.SIGTERM))
 	require.Error(t, ship.Wait())
@@ -99,7 +99,7 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 
 	var wg sync.WaitGroup
 	for _, args := range [][]string{
-		{"ship", "-r", repo, "--to", silent},
+		{"ship", "-r", repo, "--target", silent},
 		{"list", "-r", silent},
 		{"verify", "-r", silent},
 		{"recover", "-r", silent, "-o", filepath.Join(t.TempDir(), "Data.fs")},
@@ -131,7 +131,7 @@ func TestAFileSystemThatFallsSilentHoldsNobodyBack(t *testing.T) {
 	require.NoError(t, speak())
 	require.NoError(t, follows.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, follows.Wait())
-	run(t, binary, "ship", "-r", repo, "--to", silent)
+	run(t, binary, "ship", "-r", repo, "--target", silent)
 	require.FileExists(t, filepath.Join(silent, "log", "00001-0000000002"))
 }
 

@@ -97,12 +97,12 @@ func TestAKilledNamingIsFinishedByTheSameCommand(t *testing.T) {
 	t.Parallel()
 	data, before := backedUp(t)
 	var repo, target string
-	args := func() []any { return []any{"backup", "-f", data, "-r", repo, "--ship", target, "--name", "upgrade"} }
+	args := func() []any { return []any{"backup", "-f", data, "-r", repo, "--target", target, "--name", "upgrade"} }
 	left := 0
 	killAtEachChange(t, func() []any {
 		repo, target = t.TempDir(), t.TempDir()
 		run(t, "cp", "-a", before+"/.", repo)
-		run(t, binary, "backup", "-f", data, "-r", repo, "--ship", target)
+		run(t, binary, "backup", "-f", data, "-r", repo, "--target", target)
 		return args()
 	}, func(where string) {
 		run(t, binary, args()...)

@@ -164,7 +164,7 @@ func (n *node) url() string { return "sftp://root@" + n.addr + n.repo }
 func (n *node) backup() string { n.t.Helper(); return n.good(n.backupArgs()...) }
 
 func (n *node) backupArgs() []string {
-	return []string{"backup", "-v", "-f", n.data, "-r", n.repo, "--ship", n.other.url()}
+	return []string{"backup", "-v", "-f", n.data, "-r", n.repo, "--target", n.other.url()}
 }
 
 // line turns the host's end of the line "up" or "down".

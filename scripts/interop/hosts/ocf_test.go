@@ -433,7 +433,7 @@ func TestPacemakerPromotesTheNodeWithMostData(t *testing.T) {
 		t.Helper()
 		args := []string{"backup", "-f", members[from].data, "-r", filepath.Join(dir, "repository-"+from)}
 		for _, name := range to {
-			args = append(args, "--ship", filepath.Join(dir, "repository-"+name))
+			args = append(args, "--target", filepath.Join(dir, "repository-"+name))
 		}
 		good(t, args...)
 	}
@@ -508,7 +508,7 @@ func TestPacemakerMovesTheRoleWithTheDefaultUnits(t *testing.T) {
 	backup := map[*member]string{}
 	a, b := newMember(t, dir, "a", share), newMember(t, dir, "b", share)
 	for _, m := range []*member{a, b} {
-		backup[m] = fmt.Sprintf("%s backup -f %s -r %s --ship %s", binary, m.data, mkdir(t, m.dir, "own"), share)
+		backup[m] = fmt.Sprintf("%s backup -f %s -r %s --target %s", binary, m.data, mkdir(t, m.dir, "own"), share)
 		m.env = append(m.env, "OCF_RESKEY_backup="+backup[m])
 	}
 	commit(t, a.data, 5)

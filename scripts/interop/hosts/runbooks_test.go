@@ -28,14 +28,14 @@ func TestTheRunbooksOfASharedDirectory(t *testing.T) {
 	s.try("The standby is down")
 	s.try("Health over HTTP")
 	s.commits("bms1")
-	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb")
+	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb")
 	s.try("The repository is damaged")
 	before := s.bytes("bms1")
 	restoretest.Overwrite(t, s.path("bms1", "srv/zeo/Data.fs"), 200, make([]byte, 100))
 	s.try("Repair Data.fs")
 	require.True(t, before == s.bytes("bms1"))
 	s.commits("bms1")
-	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb")
+	s.ok("bms1", "zope", "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb")
 
 	// Somebody starts ZEO on the standby.
 	s.follows("bms2", "bms1")
@@ -133,7 +133,7 @@ func TestTheRunbooksOfSFTP(t *testing.T) {
 	s.try("The account on bms2 (push)", exchanged...)
 	const preflight = "zodbrepl check --preflight --min-free 1 -f /srv/zeo/Data.fs "
 	s.ok("bms1", "zope", preflight+"-r /var/backups/zodb --target sftp://bms2/increments")
-	s.ok("bms1", "zope", "zodbrepl ship -r /var/backups/zodb --to sftp://bms2/increments")
+	s.ok("bms1", "zope", "zodbrepl ship -r /var/backups/zodb --target sftp://bms2/increments")
 	s.ok("bms2", "zope", preflight+"--from /srv/zodbship/increments")
 	s.set("bms1", "repository", "/var/backups/zodb")
 	s.set("bms1", "targets", "[sftp://bms2/increments]")
@@ -239,7 +239,7 @@ func TestTheRunbookOfALostRepository(t *testing.T) {
 	lose()
 	s.ok("bms1", "root", "install -d -o zope -g zope /var/backups/zodb")
 	s.ok("bms1", "zope", backup)
-	require.Equal(t, 5, s.sh("bms1", "zope", backup+" --ship /mnt/zodb").code)
+	require.Equal(t, 5, s.sh("bms1", "zope", backup+" --target /mnt/zodb").code)
 	grow()
 	s.try("A new history has begun there")
 	s.ok("bms1", "zope", "zodbrepl verify -r /var/backups/zodb && zodbrepl verify -r /mnt/zodb")
@@ -278,7 +278,7 @@ func TestWhatRootHasRunIsNotInTheWay(t *testing.T) {
 	grow := func() { commit(t, s.path("bms1", "srv/zeo/Data.fs"), 2) }
 	for _, user := range []string{"root", "zope", "root", "zope"} {
 		grow()
-		s.ok("bms1", user, "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --ship /mnt/zodb")
+		s.ok("bms1", user, "zodbrepl backup -f /srv/zeo/Data.fs -r /var/backups/zodb --target /mnt/zodb")
 		s.ok("bms1", user, "zodbrepl watch --once --from /mnt/zodb --data /srv/b/Data.fs")
 	}
 	for _, user := range []string{"root", "zope"} {

@@ -173,7 +173,7 @@ func TestTheBinaryIsReplacedUnderARunningWatch(t *testing.T) {
 	mkdir(t, into)
 	next := func() { // what the master does, on a host of its own
 		commit(t, master, 3)
-		good(t, "backup", "-f", master, "-r", into, "--ship", shared)
+		good(t, "backup", "-f", master, "-r", into, "--target", shared)
 		sh(t, m, "root", "chown -R zope: /mnt/zodb")
 	}
 	next()

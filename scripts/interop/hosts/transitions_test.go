@@ -148,7 +148,7 @@ func TestWrongTransitionsAreRefused(t *testing.T) {
 	require.Regexp(t, unchanged, said)
 	commit(t, a.data, 1)
 	refuse("the stale master backs up", a, 3, "epoch", a.backupArgs()...)
-	refuse("the stale master ships", a, 3, "epoch", "ship", "-r", a.repo, "--to", b.url())
+	refuse("the stale master ships", a, 3, "epoch", "ship", "-r", a.repo, "--target", b.url())
 	refuse("the stale master follows as it is", a, 5, "not a standby yet", "watch", "--once", "--from", b.url(),
 		"--data", a.data)
 	b.good("verify", "-r", b.repo)

@@ -17,7 +17,7 @@ import (
 // the hashes of the master's database before and after an operation.
 const words = `cd /srv
 commit() { python3 /host/commit.py "$@"; }
-backup() { zodbrepl backup -f zeo/Data.fs --blobs zeo/blobs -r repo --ship target "$@"; }
+backup() { zodbrepl backup -f zeo/Data.fs --blobs zeo/blobs -r repo --target target "$@"; }
 watch() { zodbrepl watch --once --from target -f standby/Data.fs --blobs standby/blobs; }
 of() { (cd $1 && ` + hashes + `); }
 has() { echo "$new" | (cd $1 && md5sum --check --quiet); }
@@ -65,7 +65,7 @@ var operations = []operation{
 			until [ $(cat repo/hints/live* | grep -o $tid | wc -l) = 2 ]; do sleep 1; done`},
 	{name: "promotion", prepare: "kill -KILL $(head -1 repo/zodbrepl.live.lock)",
 		run:    "zodbrepl promote -f standby/Data.fs",
-		result: "has standby; refused watch; refused zodbrepl ship -r repo --to target; zodbrepl verify -r target"},
+		result: "has standby; refused watch; refused zodbrepl ship -r repo --target target; zodbrepl verify -r target"},
 }
 
 // A guest records its writes to ext4. Each state that a power cut can leave at a flush is then mounted on this host.

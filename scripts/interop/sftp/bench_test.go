@@ -60,7 +60,7 @@ func BenchmarkShip(b *testing.B) {
 			}
 			ship := func() time.Duration {
 				begun := time.Now()
-				good(b, h, "ship", "-r", repo, "--to", s.URLAt(addr))
+				good(b, h, "ship", "-r", repo, "--target", s.URLAt(addr))
 				return time.Since(begun)
 			}
 			var puts, ships []time.Duration
@@ -134,10 +134,10 @@ func BenchmarkShipBlobs(b *testing.B) {
 			for b.Loop() {
 				timed("ship", func(dir string) *exec.Cmd {
 					to := strings.Replace(s.URLAt(addr, dir), sshdUser, "root", 1)
-					return command(h, "ship", "-r", repo, "--to", to)
+					return command(h, "ship", "-r", repo, "--target", to)
 				})
 				timed("no-shell", func(dir string) *exec.Cmd {
-					return command(h, "ship", "-r", repo, "--to", s.URLAt(addr, dir))
+					return command(h, "ship", "-r", repo, "--target", s.URLAt(addr, dir))
 				})
 				timed("rsync", rsync())
 				timed("rsync-fsync", rsync("--fsync"))

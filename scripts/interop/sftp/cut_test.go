@@ -112,7 +112,7 @@ func TestALargeFileThatIsBrokenOff(t *testing.T) {
 			} else {
 				p.Rate(8 << 20)
 			}
-			to := []string{"ship", "-r", m.repo, "--to", s.URLAt(p.Addr), "--json"}
+			to := []string{"ship", "-r", m.repo, "--target", s.URLAt(p.Addr), "--json"}
 			ship := start(t, command(h, to...))
 			underWay(t, s.Dir, "*.fs.*.tmp", size/3)
 			if testing.Short() { // or the next connection would be broken off too

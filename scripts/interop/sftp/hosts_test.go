@@ -116,7 +116,7 @@ func TestShipLearnsHowTheStandbyStands(t *testing.T) {
 	h := s.home()
 	m := newMaster(t, h)
 	m.backup(3, 2000)
-	ship := []string{"ship", "-r", m.repo, "--to", s.URL(), "--json"}
+	ship := []string{"ship", "-r", m.repo, "--target", s.URL(), "--json"}
 	good(t, h, ship...)
 	// The standby reads the directory that the master writes to; the two accounts share a group at best.
 	data := filepath.Join(t.TempDir(), "Data.fs")
@@ -208,7 +208,7 @@ func TestSeveralTargets(t *testing.T) {
 	to := []string{full.URL(), readOnly.URL(), slow.URLAt(p.Addr), fine.URLAt(dead), fine.URL()}
 	args := []string{"ship", "-r", m.repo, "--json"}
 	for _, where := range to {
-		args = append(args, "--to", where)
+		args = append(args, "--target", where)
 	}
 	ship := start(t, command(h, args...))
 	until(t, "the good one has all", func() bool { return entries(fine.Dir) == 2 })
@@ -245,7 +245,7 @@ func TestAHostThatHangsEndsInAnErrorWithinAMinute(t *testing.T) {
 	m := newMaster(t, h)
 	m.backup(16, 250_000)
 	p.Rate(8 << 20)
-	ship := start(t, command(h, "ship", "-r", m.repo, "--to", s.URLAt(p.Addr)))
+	ship := start(t, command(h, "ship", "-r", m.repo, "--target", s.URLAt(p.Addr)))
 	underWay(t, s.Dir, "*.fs.*.tmp", 2<<20)
 	s.Freeze()
 	begun := time.Now()
@@ -256,7 +256,7 @@ func TestAHostThatHangsEndsInAnErrorWithinAMinute(t *testing.T) {
 	require.Contains(t, r.stderr, "cannot be reached")
 	require.Less(t, took, 75*time.Second, "a minute, and what a busy machine takes")
 	s.Thaw()
-	good(t, h, "ship", "-r", m.repo, "--to", s.URL())
+	good(t, h, "ship", "-r", m.repo, "--target", s.URL())
 	m.same(s.Dir)
 }
 
@@ -271,7 +271,7 @@ func TestCertificatesOnBothSides(t *testing.T) {
 	h.AddKey("id_rsa", mine)
 	m := newMaster(t, h)
 	m.backup(2, 500)
-	ship := []string{"ship", "-r", m.repo, "--to", s.URL()}
+	ship := []string{"ship", "-r", m.repo, "--target", s.URL()}
 	r := try(t, h, ship...)
 	require.Equal(t, 1, r.code)
 	require.Contains(t, r.stderr, "no usable key")
@@ -298,7 +298,7 @@ func TestWhatIsWrongWithATargetIsSaid(t *testing.T) {
 		require.NoError(t, os.Mkdir(filepath.Join(s.Dir, dir), 0o755))
 	}
 	s.give(s.Dir)
-	good(t, h, "ship", "-r", other.repo, "--to", s.URL("other"))
+	good(t, h, "ship", "-r", other.repo, "--target", s.URL("other"))
 	run(t, "chown", "root", filepath.Join(s.Dir, "closed"))
 	require.NoError(t, os.Chmod(filepath.Join(s.Dir, "closed"), 0o700))
 	stranger := sshtest.MakeHome(t)
@@ -337,7 +337,7 @@ func TestWhatIsWrongWithATargetIsSaid(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			before := files(t, filepath.Join(s.Dir, "other"))
 			known, _ := os.ReadFile(c.h.Path("known_hosts"))
-			r := try(t, c.h, "ship", "-r", m.repo, "--to", c.to)
+			r := try(t, c.h, "ship", "-r", m.repo, "--target", c.to)
 			require.Equal(t, c.code, r.code, r.stderr)
 			for _, text := range append(c.says, "next: ") {
 				require.Contains(t, r.stderr, text)
@@ -349,8 +349,8 @@ func TestWhatIsWrongWithATargetIsSaid(t *testing.T) {
 			require.Equal(t, string(known), string(after))
 		})
 	}
-	r := try(t, unknown, "ship", "-r", m.repo, "--to", s.URL("mine"), "--accept-new-host-key")
+	r := try(t, unknown, "ship", "-r", m.repo, "--target", s.URL("mine"), "--accept-new-host-key")
 	require.Zero(t, r.code, r.stderr)
 	m.same(filepath.Join(s.Dir, "mine"))
-	good(t, unknown, "ship", "-r", m.repo, "--to", s.URL("mine"))
+	good(t, unknown, "ship", "-r", m.repo, "--target", s.URL("mine"))
 }

@@ -55,9 +55,9 @@ func TestALivePackIsAPatchAndCommitsPassTheNextWholeFile(t *testing.T) {
 	live := func(options ...string) *running {
 		return start(t, command(h, append([]string{"backup", "--live", "--increment-every", "1h", "--increment-size",
 			"128KiB", "--full-above", "1%", "--nice", "none",
-			"-f", m.data, "-r", m.repo, "--ship", target}, options...)...))
+			"-f", m.data, "-r", m.repo, "--target", target}, options...)...))
 	}
-	good(t, h, "backup", "-f", m.data, "-r", m.repo, "--ship", target)
+	good(t, h, "backup", "-f", m.data, "-r", m.repo, "--target", target)
 	backup := live("--limit-rate", fmt.Sprint(rate))
 	watch := start(t, command(h, "watch", "--from", s.URL(), "--data", data, "--interval", "200ms"))
 	arrives := func(what string) {

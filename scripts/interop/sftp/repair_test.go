@@ -20,8 +20,8 @@ func TestRepairsGoBothWays(t *testing.T) {
 	target := filepath.Join(s.Dir, "target")
 	require.NoError(t, os.Mkdir(target, 0o755))
 	s.give(target)
-	m.backup(6, 250_000, "--ship", s.URL("target"))
-	m.backup(2, 2000, "--ship", s.URL("target"))
+	m.backup(6, 250_000, "--target", s.URL("target"))
+	m.backup(2, 2000, "--target", s.URL("target"))
 	damage := func(dir string) {
 		fulls, err := filepath.Glob(filepath.Join(dir, "*.fs"))
 		require.NoError(t, err)
@@ -38,8 +38,8 @@ func TestRepairsGoBothWays(t *testing.T) {
 
 	damage(target)
 	require.Equal(t, 4, try(t, h, "verify", "-r", s.URL("target")).code)
-	require.Equal(t, 4, try(t, h, "ship", "-r", m.repo, "--to", s.URL("target")).code)
+	require.Equal(t, 4, try(t, h, "ship", "-r", m.repo, "--target", s.URL("target")).code)
 	good(t, h, "repair", "-r", s.URL("target"), "--from", m.repo)
-	good(t, h, "ship", "-r", m.repo, "--to", s.URL("target"))
+	good(t, h, "ship", "-r", m.repo, "--target", s.URL("target"))
 	m.same(target)
 }

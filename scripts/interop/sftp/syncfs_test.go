@@ -21,7 +21,7 @@ func TestZodbreplOnTheServerMakesBlobsDurable(t *testing.T) {
 	s := startSSHD(t, sshdOptions{lines: []string{"PermitRootLogin yes", "SetEnv PATH=" + bin + ":/usr/bin:/bin"}})
 	h := s.home()
 	repo, _, _ := manyBlobs(t, h, 1500)
-	good(t, h, "ship", "-r", repo, "--to", strings.Replace(s.URL(), sshdUser, "root", 1))
+	good(t, h, "ship", "-r", repo, "--target", strings.Replace(s.URL(), sshdUser, "root", 1))
 	good(t, h, "verify", "-r", s.Dir)
 	said, err := os.ReadFile(answers)
 	require.NoError(t, err)
