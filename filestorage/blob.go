@@ -5,7 +5,7 @@ import (
 	"compress/zlib"
 	"io"
 
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // The data of a data record is two pickles: the object's class, then its state. A blob's state is None, because its

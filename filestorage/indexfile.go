@@ -8,8 +8,8 @@ import (
 	"io"
 	"strings"
 
+	"zodbrepl/filestorage/pickle"
 	"zodbrepl/internal/sys/durable"
-	"zodbrepl/internal/zodb/pickle"
 )
 
 // An index file, Data.fs.index, is a run of pickles (ZODB: fsIndex.save, since 3.10):

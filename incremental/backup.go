@@ -11,13 +11,13 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/copies/damagereport"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/internal/blobcopy"
 	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/health/damagereport"
-	"zodbrepl/internal/repo/continuity"
 )
 
 // Backup writes what was committed to Data.fs since the last increment into the repository. Without a change it

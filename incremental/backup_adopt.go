@@ -9,13 +9,13 @@ import (
 	"sync"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/blobcopy"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // adopt creates entries for the increments of the newest chain that have none: those that repozo made, and one that a

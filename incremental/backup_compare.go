@@ -12,16 +12,16 @@ import (
 	"syscall"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/sys/durable"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // Damage in Data.fs must neither replace its backup nor keep new transactions from being saved. So a run that finds

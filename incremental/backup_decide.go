@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
+	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // plan is how the next increment is made.
@@ -154,7 +154,7 @@ func (r *run) mustContinue(ctx context.Context, seen observation, p plan, newest
 // changes are what an increment would add to the repository.
 type changes struct {
 	filestorage.Extent
-	unstored idlist.List // blobs of the chain that the repository does not have
+	unstored blob.IDList // blobs of the chain that the repository does not have
 }
 
 func (c changes) isEmpty() bool { return c.End == c.Start && c.unstored.Len() == 0 }

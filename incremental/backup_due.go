@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"zodbrepl/filestorage/patch"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
@@ -16,7 +17,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/timezone"
-	"zodbrepl/internal/zodb/patch"
 )
 
 // FullPolicy says when a backup asks for a full, which begins a new chain: see BackupResult.Due. The zero FullPolicy

@@ -7,12 +7,12 @@ import (
 	"fmt"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // accept clears the findings that end when a run has accepted Data.fs. It returns a damaged header that the chain has

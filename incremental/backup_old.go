@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/internal/idlist"
-	"zodbrepl/internal/zodb/salvage"
+	"zodbrepl/filestorage/salvage"
+	"zodbrepl/incremental/blob"
 )
 
 // saveOld makes one more delta before the full that follows a pack: of the transactions that were committed after the
@@ -68,7 +68,7 @@ func (r *run) writeOld(ctx context.Context, at *tip, p plan) (file string, err e
 	}
 	news.Start = p.prev.End
 	if news.unstored, err = r.blobs.FindUnstored(ctx, p.File, *p.prev, p.mayRepeat); err != nil {
-		news.unstored = idlist.List{} // the transactions count more
+		news.unstored = blob.IDList{} // the transactions count more
 	}
 	if news.isEmpty() {
 		return "", nil

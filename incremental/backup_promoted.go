@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
-	"zodbrepl/internal/repo/hintfacts"
 )
 
 // The repository of a promoted host may have no entry of the chain that it applied as a standby. Its first full backup
@@ -68,10 +68,10 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 	// A copy that is gone for good must not cost each run its timeout.
 	others := r.openCopies(r.OtherCopies)
 	asked := fmt.Sprint(at.head.Epoch, r.now.UTC().Truncate(24*time.Hour).Unix(), r.targets(), others)
-	if hintfacts.FailedSearch(*hint) == asked && !isWaiting && !r.Deep {
+	if hints.FailedSearch(*hint) == asked && !isWaiting && !r.Deep {
 		return nil
 	}
-	hintfacts.ClearFailedSearch(hint)
+	hints.ClearFailedSearch(hint)
 	got := r.askForApplied(ctx, r.targets(), zero, answers{})
 	ofTargets := got
 	if got = r.askForApplied(ctx, others, zero, got); got.best != nil && got.best.isWhole {
@@ -94,7 +94,7 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 	case got.expired != nil || got.isFinal() && len(r.targets()) > 0:
 		r.endApplied()
 	default:
-		hintfacts.SetFailedSearch(hint, asked)
+		hints.SetFailedSearch(hint, asked)
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 func (r *run) endApplied() {
 	r.dir.Hint.UncomparedEpoch = 0
 	r.isComparisonOwed = false
-	hintfacts.ClearFailedSearch(&r.dir.Hint)
+	hints.ClearFailedSearch(&r.dir.Hint)
 }
 
 // recordWaiting retains the chain while a target is down. The shipment reports the outage.

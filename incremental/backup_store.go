@@ -12,16 +12,16 @@ import (
 	"os"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/lowimpact"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // How many slabs the hash may fall behind.

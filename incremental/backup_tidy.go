@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/dirstate"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/sys/durable"
 )
 

@@ -9,12 +9,12 @@ import (
 	"syscall"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/continuity"
-	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/sys/crashpoint"
 )
 

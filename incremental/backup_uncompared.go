@@ -7,14 +7,14 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/continuity"
-	"zodbrepl/internal/repo/hintfacts"
 )
 
 // A damaged chain must not keep Data.fs from a full backup. But the hashes of that backup vouch for any damage in
@@ -97,7 +97,7 @@ func (r *run) healingToTry(ctx context.Context, seen observation) string {
 		return ""
 	}
 	last := healings[len(healings)-1]
-	if id := fmt.Sprint(last.At.Unix(), "/", last.Files); id != hintfacts.TriedHealing(r.dir.Hint) {
+	if id := fmt.Sprint(last.At.Unix(), "/", last.Files); id != hints.TriedHealing(r.dir.Hint) {
 		return id
 	}
 	return ""
@@ -110,7 +110,7 @@ func (r *run) compareEarlier(ctx context.Context, seen observation, c *compariso
 		return nil
 	}
 	if healing != "" {
-		hintfacts.SetTriedHealing(&r.dir.Hint, healing)
+		hints.SetTriedHealing(&r.dir.Hint, healing)
 	}
 	known, _ := r.uncompared(finding.Broad)
 	earlier, err := history.ParseName(path.Base(known.Subject))

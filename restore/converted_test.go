@@ -10,8 +10,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )

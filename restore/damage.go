@@ -4,9 +4,9 @@ import (
 	"cmp"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // A backup whose hashes are right may have been made of a damaged Data.fs. It is recovered as it is, and reported.

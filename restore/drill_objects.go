@@ -8,8 +8,8 @@ import (
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/lostobjects"
 	"zodbrepl/restore/integrity"
+	"zodbrepl/restore/integrity/lostobjects"
 )
 
 // examine examines the objects of a recovered Data.fs. Only those of the newest moment can be a fault: the master may

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/sys/durable"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // recoverBoth recovers the newest moment, then an earlier one. They share one catalog, and read no blob twice.

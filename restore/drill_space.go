@@ -9,10 +9,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/catalog/readonce"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/readonce"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/text/units"

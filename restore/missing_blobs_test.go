@@ -11,8 +11,8 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/incomplete"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
@@ -69,7 +69,7 @@ func TestNoBackupGivesUpBlobsThatAreBeingRecovered(t *testing.T) {
 	_, err = restore.Recover(t.Context(), o)
 	require.NoError(t, err)
 	o.Blobs.Deep = true
-	o.Blobs.Progress = func(_, _, _ int64) { assert.NoError(t, incomplete.Check(s.blobs), "nothing is missing") }
+	o.Blobs.Progress = func(_, _, _ int64) { assert.NoError(t, blob.CheckComplete(s.blobs), "nothing is missing") }
 	_, err = restore.Recover(t.Context(), o)
 	require.NoError(t, err)
 }
@@ -94,6 +94,6 @@ func TestAResumedRecoveryKnowsItsBlobDirectory(t *testing.T) {
 	_, err = restore.Recover(t.Context(), o)
 	require.NoError(t, err)
 	require.Zero(t, log.Count("the blob directory has blobs already"))
-	require.NoError(t, incomplete.Check(s.dir))
+	require.NoError(t, blob.CheckComplete(s.dir))
 	s.exact()
 }

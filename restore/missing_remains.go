@@ -14,13 +14,13 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/incomplete"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -173,7 +173,7 @@ func refuseOlder(ctx context.Context, f *filestorage.File, copies func() ([]back
 // refuseLostBlobs returns an error if the blob directory has no blob at all, although Data.fs refers to blobs before
 // the position end, or if its recovery was interrupted.
 func refuseLostBlobs(ctx context.Context, f *filestorage.File, end int64, blobs string) error {
-	_, err := os.Lstat(incomplete.Path(blobs))
+	_, err := os.Lstat(blob.IncompletePath(blobs))
 	if err == nil {
 		return fault.New(fault.Corrupt, "the recovery of the blob directory %s is incomplete", blobs).
 			Keeping("nothing was written").

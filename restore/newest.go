@@ -7,9 +7,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/catalog/readonce"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/readonce"
 )
 
 // Moments are what a person needs to choose a moment of a repository.

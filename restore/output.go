@@ -13,13 +13,13 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
-	"zodbrepl/internal/zodb/salvage"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/stage"
 )

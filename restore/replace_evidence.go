@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // surplus is what an old output has, and what no other copy is known to have. It begins as the whole file, and only

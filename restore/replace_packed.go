@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/internal/repo/continuity"
 )
 
 // A spare Data.fs that is recovered again and again has commits that the master's packs remove, and whose chains

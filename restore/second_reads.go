@@ -3,8 +3,8 @@ package restore
 import (
 	"os"
 
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/readonce"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/catalog/readonce"
 )
 
 // announceSecondReads tells the store of the command which increments the recovery will read again: see package

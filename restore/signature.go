@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/repo/continuity"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/internal/sys/durable"
 )
 

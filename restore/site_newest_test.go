@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/restore"
 	"zodbrepl/restore/diff"
 )

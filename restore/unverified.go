@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/patch"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/zodb/patch"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // The last resort for a chain that fails verification is what repozo -R does: join the files by their names. The

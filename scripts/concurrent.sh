@@ -19,12 +19,12 @@ transport/sftp allowance batches channels read_channels extend silent spares tim
 transport early limit wait TestASteadyShipmentToABucket TestBlobsAreShipped TestATargetThatHangs TestTwoShips
 	TestShipEndsWithItsContext TestManyTargets TestADamagedIncrementIsNotShipped
 incremental codecs concurrent verify verify_blobs TestABackupHasTheBlobs TestAMissingBlob TestAPackDuringABackupWith
-internal/health/audit parallel
-internal/repo/catalog listing
-internal/browse names_uid TestLongWalks
-internal/browse/graph map
-internal/browse/period TestOnlyTheItemsNear TestAChangeOfAnyPart
-internal/zodb/sweep sweep
+incremental/copies/audit parallel
+incremental/catalog listing
+restore/browse names_uid TestLongWalks
+restore/browse/graph map
+restore/browse/period TestOnlyTheItemsNear TestAChangeOfAnyPart
+filestorage/sweep sweep
 incremental/codec pieces TestGzipMembers TestGzipToAFullDisk TestZstdToAFullDisk TestAZstdReaderThatIsClosed
 incremental/repository named readers
 restore/monitor board health live preflight

@@ -7,12 +7,12 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/continuity"
 )
 
 // A host or path continues the history of another one in one of two ways. An adoption writes on in the same epoch. A

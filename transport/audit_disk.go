@@ -5,11 +5,9 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/hintfacts"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/timeout"
 )
@@ -25,7 +23,7 @@ func mountFinder(target backend.Place, where string) func(context.Context) disks
 			return *found
 		}
 		found = new(diskspace.Mount)
-		if remote, ok := layers.Storage(target).(layers.Mounted); ok {
+		if remote, ok := backend.StorageOf(target).(backend.Mounted); ok {
 			*found = remote.Mount(ctx)
 		} else if at, _, _ := parse(where); at.dir != "" {
 			limit := timeout.Limit{Where: target, After: 10 * time.Second}
@@ -64,11 +62,11 @@ func (s *shipment) noteWentBack(ctx context.Context, head history.Ref) {
 // or whose mount has been missing before: a directory that was moved off its disk with all its files is as sound as it
 // was.
 func (a *auditNotes) checkMount(ctx context.Context, hint *hints.Hint) {
-	if a.isEmptyNoted || !a.hasGoneBack && !hintfacts.WasUnmounted(*hint) {
+	if a.isEmptyNoted || !a.hasGoneBack && !hints.WasUnmounted(*hint) {
 		return
 	}
 	now := a.mount(ctx)
-	h := auditstate.EmptiedOn(now, hintfacts.Mount(*hint))
+	h := auditstate.EmptiedOn(now, hints.Mount(*hint))
 	err := a.records().NoteMounted(ctx, now)
 	if h.MissingMount != "" {
 		a.route.logger.Warn("the target is not mounted: its backups go to the disk below the mount point",
@@ -79,12 +77,12 @@ func (a *auditNotes) checkMount(ctx context.Context, hint *hints.Hint) {
 		a.route.logger.Warn("cannot record whether a target is mounted", "target", a.route.where, "err", err)
 		return
 	}
-	hintfacts.SetMount(hint, now)
+	hints.SetMount(hint, now)
 }
 
 // noteMount records the file system of a target that has all entries, if it has a new chain or no such record.
 func (a *auditNotes) noteMount(ctx context.Context, hint *hints.Hint, hasNewChain bool) {
-	if hasNewChain || !hintfacts.HasMount(*hint) {
-		hintfacts.SetMount(hint, a.mount(ctx))
+	if hasNewChain || !hints.HasMount(*hint) {
+		hints.SetMount(hint, a.mount(ctx))
 	}
 }

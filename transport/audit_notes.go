@@ -9,12 +9,11 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/timeout"
@@ -95,7 +94,7 @@ func (a *auditNotes) noteEmptied(ctx context.Context, hint *hints.Hint, writer h
 	}
 	of := a.records()
 	_ = of.NoteMounted(ctx, a.mount(ctx)) // the record of the loss reports a failure
-	now, earlier := a.mount(ctx), hintfacts.Mount(*hint)
+	now, earlier := a.mount(ctx), hints.Mount(*hint)
 	emptied := auditstate.EmptiedOn(now, earlier)
 	emptied.MayBeUnmounted = !a.route.storesObjects() && !now.Shows(earlier)
 	if isAnew {
@@ -118,7 +117,7 @@ func (a *auditNotes) noteEmptied(ctx context.Context, hint *hints.Hint, writer h
 		}
 	}
 	crashpoint.At(ctx, "target emptied")
-	hintfacts.SetMount(hint, a.mount(ctx))
+	hints.SetMount(hint, a.mount(ctx))
 	if err != nil {
 		a.route.logger.Warn("cannot record that a target is begun anew", "target", a.route.where, "err", err)
 	}

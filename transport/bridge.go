@@ -6,17 +6,16 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
-	"zodbrepl/internal/repo/hintfacts"
 )
 
 // bridgeNote is the hint that names a target which cannot continue the newest chain. If it is lost, the next shipment
 // writes it again.
-const bridgeNote = hintfacts.BridgeHint
+const bridgeNote = hints.BridgeHint
 
 // askForFull makes Bridge ask for a full backup, and returns the error of the verdict.
 func (s *shipment) askForFull(ctx context.Context, v history.Verdict) error {
@@ -24,7 +23,7 @@ func (s *shipment) askForFull(ctx context.Context, v history.Verdict) error {
 		note := hints.Read(ctx, s.Repository, bridgeNote)
 		note.Log = s.from.Hint()
 		note.Seen = time.Now().UTC()
-		hintfacts.SetBridgeTarget(&note, TargetName(s.where))
+		hints.SetBridgeTarget(&note, TargetName(s.where))
 		remember(ctx, s.Repository, s.Log, bridgeNote, note)
 	}
 	return fault.New(continuity.ErrNeedsFull, "").Because(v.Error())
@@ -47,7 +46,7 @@ func Bridge(ctx context.Context, repo backend.Dir) incremental.DueFull {
 	case newest.Data.Chain.Compare(note.Log.Head.Name) > 0:
 		_ = repo.Remove(ctx, "hints/"+bridgeNote) // else the next run does
 	case own.Chain.Chain != newest.Data.Chain || time.Since(own.Chain.Tried).Abs() > bridgeAgain:
-		reason := hintfacts.BridgeTarget(note) + " cannot continue the chain"
+		reason := hints.BridgeTarget(note) + " cannot continue the chain"
 		return incremental.DueFull{Reason: reason, Since: note.Seen}
 	}
 	return incremental.DueFull{}

@@ -8,11 +8,10 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/marks"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
 )
@@ -53,7 +52,7 @@ func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 		}
 	}
 	for _, r := range absent {
-		if err := marks.Skip(ctx, repo, r); err != nil {
+		if err := repository.MarkSkipped(ctx, repo, r); err != nil {
 			return err
 		}
 	}

@@ -8,12 +8,11 @@ import (
 	"os"
 	"slices"
 
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/marks"
 	"zodbrepl/internal/sys/crashpoint"
 )
 
@@ -171,7 +170,7 @@ func (o ContinueOptions) markMissed(ctx context.Context, published history.Name)
 	if !hasMissedData || missed.Last.Epoch != missed.First.Epoch || listing.Removed(missed.Last) {
 		return nil
 	}
-	return marks.Skip(ctx, o.Repository, missed)
+	return repository.MarkSkipped(ctx, o.Repository, missed)
 }
 
 // readAfter returns the needed entries of a target after head, or none if the target has another entry in its place.

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
 )
 
 func TestARepositoryLeavesAndReturnsAcrossPacks(t *testing.T) {

@@ -6,12 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/copies/damagereport"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/damagereport"
-	"zodbrepl/internal/repo/hintfacts"
 )
 
 // damageReporter exchanges reports of damage between the repository and a target, so that no prune removes the last
@@ -64,24 +63,24 @@ func (d *damageReporter) forward(ctx context.Context, hint *hints.Hint, newest h
 	elsewhere := damagereport.ElsewhereOf(found, d.route.target, head.Epoch)
 	version := elsewhere.Version(found)
 	isKnown := state.isKnown || summary == "" && state.wasFresh
-	isCurrent := isKnown && hintfacts.ForwardedVersion(*hint) == version
+	isCurrent := isKnown && hints.ForwardedVersion(*hint) == version
 	switch {
 	case unread != nil && summary != finding.DamagedObjects:
 		err = unread
-	case !isCurrent || hintfacts.ForwardedDamage(*hint) != summary:
+	case !isCurrent || hints.ForwardedDamage(*hint) != summary:
 		master := finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}
 		err = damagereport.Forward(ctx, d.route.target, master, found)
 	}
 	if err == nil {
-		hintfacts.SetForwardedDamage(hint, summary)
+		hints.SetForwardedDamage(hint, summary)
 	}
-	copies := hintfacts.CopyDamage{IsDamaged: elsewhere.IsDamaged(), Epoch: head.Epoch}
-	if err == nil && (!isCurrent || !hintfacts.IsCopyDamageForwarded(*hint, copies)) {
+	copies := hints.CopyDamage{IsDamaged: elsewhere.IsDamaged(), Epoch: head.Epoch}
+	if err == nil && (!isCurrent || !hints.IsCopyDamageForwarded(*hint, copies)) {
 		err = elsewhere.Forward(ctx, d.route.target)
 	}
 	if err == nil {
-		hintfacts.SetCopyDamageForwarded(hint, copies)
-		hintfacts.SetForwardedVersion(hint, version)
+		hints.SetCopyDamageForwarded(hint, copies)
+		hints.SetForwardedVersion(hint, version)
 	}
 	hint.WarnOf(d.route.logger, "forwarding damage", err, "cannot record in the target whether the database is "+
 		"damaged: a prune on another host may remove the last good copy", "target", d.route.where)
@@ -125,7 +124,7 @@ func (d *damageReporter) collect(ctx context.Context, hint *hints.Hint, newest h
 	}
 	hint.WarnOf(d.route.logger, "collecting damage", err,
 		"cannot record for prune whether the target is known to be damaged", "target", d.route.where)
-	if !isDamaged && err == nil && hintfacts.ForwardedDamage(*hint) != "" { // it may have come from this target
+	if !isDamaged && err == nil && hints.ForwardedDamage(*hint) != "" { // it may have come from this target
 		d.isForwarded = false
 		d.forward(ctx, hint, newest, state)
 	}
@@ -149,9 +148,9 @@ func (d *damageReporter) passUp(ctx context.Context, hint *hints.Hint, newest hi
 	}
 
 	d.isForwarded = false
-	hintfacts.SetForwardedDamage(hint, "")
+	hints.SetForwardedDamage(hint, "")
 	d.forward(ctx, hint, newest, state)
-	if hintfacts.ForwardedDamage(*hint) == "" { // forward has logged the failure
+	if hints.ForwardedDamage(*hint) == "" { // forward has logged the failure
 		return nil
 	}
 	return damagereport.Drop(ctx, d.route.target, former)

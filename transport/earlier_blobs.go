@@ -10,11 +10,11 @@ import (
 	"sync/atomic"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/copies/heal"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/heal"
 )
 
 // sendEarlierBlobs sends the blobs that the repository got only after their chain had ended, as far as the target has

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/repo/hintfacts"
+	"zodbrepl/incremental/hints"
 )
 
 const proofLasts = 24 * time.Hour
@@ -17,7 +17,7 @@ func (s *shipment) renewProof(ctx context.Context) error {
 	if !s.route().storesObjects() || backend.AbilitiesOf(s.target).Has(backend.IsArchive) {
 		return nil
 	}
-	last := hintfacts.ExclusiveProvenAt(s.hint)
+	last := hints.ExclusiveProvenAt(s.hint)
 	if time.Since(last).Abs() < proofLasts {
 		return nil
 	}
@@ -32,6 +32,6 @@ func (s *shipment) renewProof(ctx context.Context) error {
 			return nil
 		}
 	}
-	hintfacts.SetExclusiveProvenAt(&s.hint, time.Now())
+	hints.SetExclusiveProvenAt(&s.hint, time.Now())
 	return nil
 }

@@ -13,7 +13,6 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
 )
@@ -44,14 +43,14 @@ func (w sweeper) sweep(ctx context.Context, hint *hints.Hint) {
 			err = w.removeDead(ctx, dir, entries)
 		}
 		if err != nil {
-			isNew := hintfacts.Warnings(hint).IsNew("sweep", fault.IdentityOf(err))
+			isNew := hints.Warnings(hint).IsNew("sweep", fault.IdentityOf(err))
 			w.route.logger.Log(ctx, warnIf(isNew), "temporary files on the target could not be removed: give this "+
 				"account permission to remove them, or remove them yourself", "target", w.route.where, "err", err)
 			hint.Unswept = true
 			return
 		}
 	}
-	hintfacts.Warnings(hint).IsNew("sweep", fault.Identity{})
+	hints.Warnings(hint).IsNew("sweep", fault.Identity{})
 	hint.Unswept = false
 }
 

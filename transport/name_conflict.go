@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/layers"
 )
 
 // nameConflict deals with a file in the target that has the name of a file to be published, but other content. It is
@@ -40,7 +40,7 @@ func (c nameConflict) makeRoom(ctx context.Context, f *file, other error) error 
 			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
 	}
 	if c.route.checkQuarantine() != nil { // it may be the only copy of a stale master's transactions
-		return fault.New(errors.Join(errUnsendable, layers.ErrNameTaken), "%s in the target is a file of another "+
+		return fault.New(errors.Join(errUnsendable, backend.ErrNameTaken), "%s in the target is a file of another "+
 			"host or history, and cannot be renamed there (%v)", f.name, other).
 			Keeping("the file in the target is unchanged").
 			Remedy("make a full backup, which gets another name: %s; then ship again", fault.Run("backup", "--full"))
@@ -56,7 +56,7 @@ func (c nameConflict) makeRoom(ctx context.Context, f *file, other error) error 
 	}
 	if time.Since(h.Seen) < publishing {
 		// other is no cause: its kind would decide the exit code.
-		return fault.New(errors.Join(fault.Busy, layers.ErrNameTaken), "another host is publishing %s in the target, "+
+		return fault.New(errors.Join(fault.Busy, backend.ErrNameTaken), "another host is publishing %s in the target, "+
 			"or its entry was never written or is lost (%v)", f.name, other).
 			Keeping("the file in the target is unchanged").
 			Remedy("wait for a later shipment: it quarantines the file if no entry refers to it after 10 minutes")

@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"slices"
 
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 )
 
 // ErrNames is a kind of the error of a shipment that has sent every increment, but not every name of a moment.

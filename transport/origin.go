@@ -3,9 +3,9 @@ package transport
 import (
 	"context"
 
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
 )
 
 // origin returns how the target's head stands in the repository, and from which full the target continues if not with

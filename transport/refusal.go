@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/hintfacts"
 )
 
 // stop ends the run with a verdict, or begins the target anew when it holds another history and the operator has said
@@ -29,9 +29,9 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 	switch v.Rule {
 	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
 		v.Err = s.fork(ctx)
-		hintfacts.SetOtherHistory(&s.hint, v.Rule)
+		hints.SetOtherHistory(&s.hint, v.Rule)
 	case history.Incomparable:
-		hintfacts.SetOtherHistory(&s.hint, v.Rule)
+		hints.SetOtherHistory(&s.hint, v.Rule)
 	case history.NeedsFull:
 		return true, s.askForFull(ctx, v)
 	}
@@ -68,7 +68,7 @@ func (s *shipment) refuseReversed(ctx context.Context, v history.Verdict) error 
 	if v.Rule != history.WentBack && v.Rule != history.TwoHistories {
 		return nil
 	}
-	if note, _ := hintfacts.ReadSource(ctx, s.Repository); note.Repository != s.target.String() {
+	if note, _ := hints.ReadSource(ctx, s.Repository); note.Repository != s.target.String() {
 		return nil
 	}
 

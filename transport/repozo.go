@@ -8,12 +8,11 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/hintfacts"
 )
 
 // warnOfUnlogged warns if the newest recovery point of a master's repository has no entry, so that no target gets it.
@@ -27,7 +26,7 @@ func warnOfUnlogged(ctx context.Context, o ShipOptions) (done func()) {
 	isNew := func(h *hints.Hint) bool {
 		fi, err := os.Stat(o.Repository.String())
 		return err == nil && !hints.Own(ctx, o.Repository).Tidy.Unchanged(o.Repository) &&
-			hintfacts.SetDirectoryTime(h, fi.ModTime())
+			hints.SetDirectoryTime(h, fi.ModTime())
 	}
 	if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
 		reportUnlogged(ctx, o)

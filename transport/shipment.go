@@ -11,8 +11,6 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/hintfacts"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/crashpoint"
 )
 
@@ -69,7 +67,7 @@ type shipment struct {
 func (s *shipment) ship(ctx context.Context) error {
 	// Lock the target against other runs of this host, and open it.
 	id := hashOf(TargetName(s.where))
-	lock, err := backend.LockFile(s.Repository.Path(hintfacts.ShipLock(TargetName(s.where))), "target "+s.where)
+	lock, err := backend.LockFile(s.Repository.Path(hints.ShipLock(TargetName(s.where))), "target "+s.where)
 	if err != nil {
 		return err
 	}
@@ -80,7 +78,7 @@ func (s *shipment) ship(ctx context.Context) error {
 	}
 	s.target = crashpoint.Wrap(ctx, target)
 	defer s.target.Close()
-	s.locks, err = openLocks(ctx, s.route(), layers.Storage(target), id)
+	s.locks, err = openLocks(ctx, s.route(), backend.StorageOf(target), id)
 	if err != nil {
 		return err
 	}
@@ -123,7 +121,7 @@ func (s *shipment) ship(ctx context.Context) error {
 		s.damage = errors.Join(known, s.damage)
 	}
 	if !errors.Is(err, backend.ErrNotExclusive) && !s.target.Durable() {
-		isNew := hintfacts.Warnings(&s.hint).IsNewReason("durable", "no")
+		isNew := hints.Warnings(&s.hint).IsNewReason("durable", "no")
 		s.Log.Log(ctx, warnIf(isNew), "this server cannot make files durable (no fsync@openssh.com, or none for "+
 			"directories): a power failure there may lose the last files that it received", "target", s.where)
 	}
@@ -168,7 +166,7 @@ func (s *shipment) finish(ctx context.Context) error {
 	if !s.route().storesObjects() {
 		s.audit.noteMount(ctx, &s.hint, state.hasNewChain)
 	}
-	hintfacts.ClearOtherHistory(&s.hint)
+	hints.ClearOtherHistory(&s.hint)
 
 	if err := s.renewLocks(ctx); err != nil {
 		return err
@@ -279,4 +277,4 @@ func warnIf(isNew bool) slog.Level {
 }
 
 // hashOf returns a short name for a long one.
-func hashOf(name string) string { return hintfacts.ID(name) }
+func hashOf(name string) string { return hints.TargetID(name) }

@@ -5,10 +5,10 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/timeout"
 )
 
@@ -17,16 +17,16 @@ import (
 func (s *shipment) noteSource(ctx context.Context) {
 	isRegular := s.AfterBackup || !s.All && s.sent != history.Ref{}
 	epoch := s.from.Hint().Head.Epoch // the master of another epoch replaces the note
-	isNoted := !s.isNew && hintfacts.IsSourceNoted(s.hint, epoch, s.data)
+	isNoted := !s.isNew && hints.IsSourceNoted(s.hint, epoch, s.data)
 	if !isRegular || s.data == "" || LocalDir(s.where) == "" || isNoted {
 		return
 	}
 	if !hasBackedUp(ctx, s.Repository) { // it is itself a copy
 		return
 	}
-	note := hintfacts.Source{Repository: s.Repository.String(), Data: s.data, Target: LocalDir(s.where)}
-	if hintfacts.WriteSource(ctx, s.target, s.hint.Host, note) == nil {
-		hintfacts.SetSourceNoted(&s.hint, epoch, s.data)
+	note := hints.SourceNote{Repository: s.Repository.String(), Data: s.data, Target: LocalDir(s.where)}
+	if hints.WriteSource(ctx, s.target, s.hint.Host, note) == nil {
+		hints.SetSourceNoted(&s.hint, epoch, s.data)
 	}
 }
 
@@ -37,7 +37,7 @@ func (s *shipment) noteSource(ctx context.Context) {
 // source is the repository whose target the directory is by the configuration; "": only the note of a shipment counts.
 func RefuseTarget(ctx context.Context, dir backend.Dir, data string, source backend.Dir) error {
 	replace := fault.Text("change the configuration")
-	note, isNoted := hintfacts.ReadSource(ctx, dir)
+	note, isNoted := hints.ReadSource(ctx, dir)
 	if isNoted && isSameDir(ctx, dir, backend.Dir(note.Target)) { // a copy of a target is none
 		if path, err := incremental.ResolveData(data); err == nil && note.Data == history.Printable(path) {
 			source = backend.Dir(note.Repository)

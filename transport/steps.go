@@ -6,9 +6,9 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/legacy"
 )
 
 // maxAgain is how often a run takes the same step: another host may be faster.

@@ -9,7 +9,6 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
-	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
 )
@@ -54,7 +53,7 @@ func TestAStoreThatHasLostItsConditionalWritesIsRefusedWithinADay(t *testing.T) 
 	m.ship(to)
 	name := hints.TargetPrefix + hashOf(TargetName(to))
 	h := hints.Read(t.Context(), m.repo, name)
-	hintfacts.SetExclusiveProvenAt(&h, time.Now().Add(-25*time.Hour))
+	hints.SetExclusiveProvenAt(&h, time.Now().Add(-25*time.Hour))
 	require.NoError(t, hints.Write(t.Context(), m.repo, name, h))
 
 	store.With(func(c *s3test.Contents) { c.Objects["site/zodbrepl.probe"] = s3test.Object{Frozen: true} })

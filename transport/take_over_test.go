@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/sys/crashpoint"
 )
 

@@ -11,7 +11,6 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -137,7 +136,7 @@ func (u *uploader) publish(ctx context.Context, f *file) (other, err error) {
 		rename = func() error { return u.replacePatch(ctx, f) }
 	}
 	for !f.ours {
-		err := layers.Resending(rename, func() error {
+		err := backend.Resending(rename, func() error {
 			f.sent = 0
 			err := u.put(ctx, f, false)
 			u.sent += f.sent

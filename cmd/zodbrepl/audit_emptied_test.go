@@ -17,7 +17,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport"

@@ -8,11 +8,11 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/lockfile"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/clock"
-	"zodbrepl/internal/sys/lockfile"
 	"zodbrepl/transport"
 	"zodbrepl/transport/live"
 )
@@ -118,7 +118,7 @@ func (b *backup) recordRollback(ctx context.Context, backUp func() (backupDocume
 func (b *backup) inTurnWithLive(ctx context.Context, ship func() ([]transport.TargetResult, error)) (
 	total []transport.TargetResult, err error) {
 	isShipping := func(target string) bool {
-		return backend.IsLocked(b.base.Repository.Path(hintfacts.ShipLock(transport.TargetName(target))))
+		return backend.IsLocked(b.base.Repository.Path(hints.ShipLock(transport.TargetName(target))))
 	}
 	for {
 		earlier := total

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/lockfile"
 	"zodbrepl/internal/sys/crashpoint"
-	"zodbrepl/internal/sys/lockfile"
 	"zodbrepl/internal/testing/testkit"
 )
 

@@ -10,11 +10,11 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/holds"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/health/crossref"
-	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/integrity"
+	"zodbrepl/restore/integrity/crossref"
 	"zodbrepl/restore/node"
 )
 

@@ -15,7 +15,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/scrub"
-	"zodbrepl/internal/browse"
+	"zodbrepl/restore/browse"
 )
 
 // damagedObjects gathers those that a command meets, from any goroutine.

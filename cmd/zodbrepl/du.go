@@ -13,12 +13,12 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/diskusage"
-	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/diskusage"
+	"zodbrepl/restore/browse/graph"
 )
 
 func duCommand() *app.Command {

@@ -12,13 +12,13 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/dump"
-	"zodbrepl/internal/browse/graph"
-	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/dump"
+	"zodbrepl/restore/browse/graph"
+	"zodbrepl/restore/browse/timeline"
 )
 
 func dumpCommand() *app.Command {

@@ -14,12 +14,12 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/graph"
-	"zodbrepl/internal/browse/inventory"
-	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/graph"
+	"zodbrepl/restore/browse/inventory"
+	"zodbrepl/restore/browse/timeline"
 )
 
 func findCommand() *app.Command {

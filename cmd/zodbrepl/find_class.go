@@ -9,11 +9,11 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/classes"
-	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/classes"
+	"zodbrepl/restore/browse/graph"
 )
 
 // findClassText is the paragraph of the help of find about --class.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/restore/browse/graph/graphtest"
 )
 
 func TestTheUsesOfAClassAreCountedUntilNoneIsLeft(t *testing.T) {

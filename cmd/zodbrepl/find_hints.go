@@ -5,8 +5,8 @@ import (
 	"path"
 	"strings"
 
-	"zodbrepl/internal/browse/content"
-	"zodbrepl/internal/browse/graph"
+	"zodbrepl/restore/browse/content"
+	"zodbrepl/restore/browse/graph"
 )
 
 // uidDigits is the length of a UID that Plone has made.

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse/graph/graphtest"
-	"zodbrepl/internal/browse/inventory"
+	"zodbrepl/restore/browse/graph/graphtest"
+	"zodbrepl/restore/browse/inventory"
 	"zodbrepl/restore/restoretest"
 )
 

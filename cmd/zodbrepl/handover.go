@@ -19,11 +19,11 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/handover"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
+	"zodbrepl/transport/encrypted"
 	"zodbrepl/transport/live"
 )
 
@@ -174,7 +174,7 @@ func (o *handoverOptions) chosenTarget(repo string) (site.Address, error) {
 	if o.to == "" || site.IsSamePath(repo, to.Local()) {
 		return to, nil
 	}
-	keyinput.Receive(to.Key)
+	encrypted.Receive(to.Key)
 	if o.to == to.Name {
 		to = to.Among(o.DB.Targets...)
 	}

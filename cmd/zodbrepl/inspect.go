@@ -17,8 +17,8 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/diff"
 )

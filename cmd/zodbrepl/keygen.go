@@ -12,7 +12,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/transport"
 	"zodbrepl/transport/encrypted"
@@ -91,7 +90,7 @@ func runKeygen(_ context.Context, o *keygenOptions, out *ui.Console) error {
 }
 
 func deriveWriterKey(recovery, dir string, out *ui.Console) error {
-	keyinput.Receive(recovery)
+	encrypted.Receive(recovery)
 	key, err := encrypted.ReadKey(recovery)
 	if err != nil {
 		return err

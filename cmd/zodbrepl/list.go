@@ -14,9 +14,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/copysearch"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 )
 
 func listCommand() *app.Command {

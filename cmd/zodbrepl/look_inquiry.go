@@ -8,12 +8,12 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/copysearch"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/moment"
 	"zodbrepl/restore"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/timeline"
 )
 
 // inquiry is one call of objectOptions.look.

@@ -8,10 +8,10 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/sitescript"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/sitescript"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/browse"
 )
 
 // maxRestoreHints is how many commands a pipe's reader gets on stderr.

@@ -10,7 +10,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/restore/browse/graph/graphtest"
 )
 
 // The oids of newPloneSite. A copy is what an import or restore_item.py makes.

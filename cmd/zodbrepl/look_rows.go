@@ -7,8 +7,8 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/browse"
 )
 
 // rowPrinter prints the rows of a search as they are found. JSON is one document, which end prints.

@@ -12,9 +12,9 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse/graph/graphtest"
 	"zodbrepl/internal/testing/s3test"
-	"zodbrepl/restore/export"
+	"zodbrepl/restore/browse/export"
+	"zodbrepl/restore/browse/graph/graphtest"
 )
 
 func TestAConfiguredExportNeedsNoBackupFirst(t *testing.T) {

@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/graph"
 )
 
 // itemOptions returns the options that select an item: by its path if that leads to it, and else by its oid.

@@ -12,11 +12,11 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/graph"
-	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/graph"
+	"zodbrepl/restore/browse/period"
 )
 
 // namingLimit is how long the search for the changed items may delay a command. Tests change it.

@@ -15,9 +15,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/graph/graphtest"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 )
 

@@ -12,11 +12,11 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/graph"
-	"zodbrepl/internal/browse/inventory"
-	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/graph"
+	"zodbrepl/restore/browse/inventory"
+	"zodbrepl/restore/browse/period"
 )
 
 func lsCommand() *app.Command {

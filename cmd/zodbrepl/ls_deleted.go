@@ -7,11 +7,11 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/graph"
-	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/graph"
+	"zodbrepl/restore/browse/inventory"
 )
 
 // listDeleted is ls --deleted.

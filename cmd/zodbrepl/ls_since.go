@@ -8,11 +8,11 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/period"
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/period"
 )
 
 // listChanges is ls --since without --deleted.

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/restore/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 )
 

@@ -29,7 +29,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/fixtures/fixturetest"
-	"zodbrepl/internal/health/siterecord"
+	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/lowimpact"
 )

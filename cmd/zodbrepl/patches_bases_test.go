@@ -12,13 +12,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/filestorage/patch"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
-	"zodbrepl/internal/zodb/patch"
 	"zodbrepl/transport"
 )
 

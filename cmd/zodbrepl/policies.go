@@ -4,8 +4,8 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/copies/placement"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/health/placement"
 	"zodbrepl/transport"
 )
 

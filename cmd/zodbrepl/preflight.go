@@ -14,14 +14,14 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/continuity"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
+	"zodbrepl/transport/encrypted"
 	"zodbrepl/transport/ssh"
 )
 
@@ -78,7 +78,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 			mu.Unlock()
 		}
 		if err == nil && to.MayBegin {
-			err = keyinput.RefuseStray(ctx, place, a.String())
+			err = encrypted.RefuseStray(ctx, place, a.String())
 		}
 		return place, a.Local(), err
 	}

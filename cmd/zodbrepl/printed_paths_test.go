@@ -18,11 +18,11 @@ import (
 	"pgregory.net/rapid"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/diskusage"
-	"zodbrepl/internal/browse/graph"
-	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/diskusage"
+	"zodbrepl/restore/browse/graph"
+	"zodbrepl/restore/browse/inventory"
 )
 
 func TestEachPrintedPathAndCommandGivesItsItem(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/restore/standby"
+	"zodbrepl/transport/encrypted"
 )
 
 // promote is standby.Promote for a repository at from. If root may not read it, as on NFS with root_squash, a process
@@ -47,7 +47,7 @@ func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (
 // That process reads no configuration.
 func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, from site.Address) (
 	res standby.PromoteResult, err error) {
-	key, isPiped, _ := keyinput.FromPipe(from.Key) // it has opened the repository
+	key, isPiped, _ := encrypted.FromPipe(from.Key) // it has opened the repository
 	if isPiped {
 		from = from.WithoutKey().WithKey("/dev/stdin")
 	}

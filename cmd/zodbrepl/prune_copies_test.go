@@ -11,7 +11,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/incremental/copies/auditstate"
 )
 
 func TestAnEmptiedTargetGetsItsOldChainsBeforeTheyExpire(t *testing.T) {

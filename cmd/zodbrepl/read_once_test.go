@@ -15,10 +15,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse/graph/graphtest"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/transport"
 )

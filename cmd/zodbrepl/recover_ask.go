@@ -14,9 +14,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/copysearch"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore"
 )

@@ -16,9 +16,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/browse/graph/graphtest"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 )
 

@@ -12,9 +12,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )

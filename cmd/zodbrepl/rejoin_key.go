@@ -14,7 +14,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/transport/encrypted"
 )
@@ -29,7 +28,7 @@ func (o *rejoinOptions) keepKey(ctx context.Context, log *slog.Logger) error {
 		return nil
 	}
 	isNeeded := service.Runs(o.Data)
-	if !isNeeded && (os.Geteuid() != 0 || keyinput.IsPipe(o.DB.From.Key)) {
+	if !isNeeded && (os.Geteuid() != 0 || encrypted.IsPipe(o.DB.From.Key)) {
 		return nil
 	}
 

@@ -11,14 +11,13 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/copies/placement"
+	"zodbrepl/incremental/copies/retire"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/placement"
-	"zodbrepl/internal/health/retire"
-	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/transport"
@@ -123,7 +122,7 @@ func (o *retireOptions) remembered(ctx context.Context, now time.Time) []site.Ad
 func (o *retireOptions) noted(ctx context.Context, typed site.Address) []site.Address {
 	dir := backend.Dir(typed.Local())
 	return askDirectory(ctx, dir, func() []site.Address {
-		note, _ := hintfacts.ReadSource(ctx, dir)
+		note, _ := hints.ReadSource(ctx, dir)
 		if source := site.Parse(note.Repository); source.IsAlias(o.DB.Repository) {
 			return []site.Address{typed, source}
 		}
@@ -154,7 +153,7 @@ func (o *retireOptions) policyOf(ctx context.Context, where site.Address, others
 		return nil
 	}
 
-	options, isKnown := hintfacts.KeepOptions(hints.OfTarget(ctx, backend.Dir(others[0].Dir), where.Name))
+	options, isKnown := hints.KeepOptions(hints.OfTarget(ctx, backend.Dir(others[0].Dir), where.Name))
 	if isKnown && options == "" {
 		return policy
 	}

@@ -18,9 +18,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/retire"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/internal/health/retire"
-	"zodbrepl/internal/repo/hintfacts"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
 )
@@ -152,7 +152,7 @@ func TestRetireEndsTheHoldsOfATargetWhichMayReturnAsANewOne(t *testing.T) {
 	s.run(0, "prune")
 	require.NotEmpty(t, s.holds())
 
-	lock, err := backend.LockFile("repo/"+hintfacts.ShipLock(s.dir), "a shipment")
+	lock, err := backend.LockFile("repo/"+hints.ShipLock(s.dir), "a shipment")
 	require.NoError(t, err)
 	s.run(75, "retire TARGET --discard")
 	require.NoError(t, lock.Close())

@@ -12,7 +12,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/restore/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/zeo"
 )

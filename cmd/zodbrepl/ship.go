@@ -24,11 +24,11 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/transport"
+	"zodbrepl/transport/encrypted"
 )
 
 func shipCommand() *app.Command {
@@ -185,7 +185,7 @@ func beginTargets(ctx context.Context, targets []site.Address, to transport.Opti
 			err = durable.MustBeMounted(where.Dir)
 		}
 		if err == nil {
-			err = keyinput.RefuseStray(ctx, place, where.String())
+			err = encrypted.RefuseStray(ctx, place, where.String())
 		}
 		if err == nil {
 			_, _, err = backend.Probe(ctx, place)

@@ -13,13 +13,13 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/copies/backfill"
+	"zodbrepl/incremental/copies/placement"
+	"zodbrepl/incremental/copies/reserve"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/placement"
-	"zodbrepl/internal/health/reserve"
-	"zodbrepl/internal/repo/backfill"
 	"zodbrepl/transport"
 )
 

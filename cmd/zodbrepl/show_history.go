@@ -12,11 +12,11 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/itemhistory"
-	"zodbrepl/internal/browse/statediff"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/itemhistory"
+	"zodbrepl/restore/browse/statediff"
 )
 
 // showHistory is show --history. Without --diff, a script gets the result at the end: the last change in its head, and

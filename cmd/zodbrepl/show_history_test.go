@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse/graph/graphtest"
-	"zodbrepl/internal/browse/itemhistory"
 	"zodbrepl/internal/text/worddiff"
+	"zodbrepl/restore/browse/graph/graphtest"
+	"zodbrepl/restore/browse/itemhistory"
 )
 
 func TestChangedWordsAreMarkedAndUsersTextStaysText(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/health/siterecord"
+	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/transport"
 )
 

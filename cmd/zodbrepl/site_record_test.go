@@ -11,13 +11,13 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/siterecord"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/health/siterecord"
-	"zodbrepl/internal/repo/accesskey"
-	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport"
+	"zodbrepl/transport/s3/accesskey"
 )
 
 // ask returns what the target shows of its site now.
@@ -131,7 +131,7 @@ func TestAPromotedStandbyPrunesTheTargetByTheLongerPolicyOfItsFormerMaster(t *te
 func TestALiveBackupPrunesNoTargetBeforeItsFirstShipment(t *testing.T) {
 	s := newMeteredSite(t)
 	s.configure("targets: ['WRITE']\nprune-targets: true\nkeep-last: 2")
-	lock, err := backend.LockFile("repo/"+hintfacts.ShipLock(site.Parse(s.words["WRITE"]).Name), "target")
+	lock, err := backend.LockFile("repo/"+hints.ShipLock(site.Parse(s.words["WRITE"]).Name), "target")
 	require.NoError(t, err)
 	live := s.start("backup --live")
 	require.Eventually(t, func() bool { return strings.Contains(live.stderr.String(), "not reaching the target") },

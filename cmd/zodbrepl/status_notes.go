@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/coverage"
+	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/coverage"
-	"zodbrepl/internal/health/siterecord"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 )

@@ -12,7 +12,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/sshtest"

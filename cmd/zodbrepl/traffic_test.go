@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/repo/catalog"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/transport"
 )

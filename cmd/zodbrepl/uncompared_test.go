@@ -14,7 +14,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/internal/testing/testkit"
 )
 

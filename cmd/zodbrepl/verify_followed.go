@@ -6,10 +6,10 @@ import (
 	"errors"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/audit"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/audit"
-	"zodbrepl/internal/health/auditstate"
 )
 
 // limitFollowed determines whether the source is a followed bucket or SFTP target that exceeds --max-download.

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
 )

@@ -11,10 +11,10 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/graph"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/crossref"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/graph"
+	"zodbrepl/restore/integrity/crossref"
 )
 
 // referenceCheck verifies the references between the configured databases. The jobs of one verify share it, so that

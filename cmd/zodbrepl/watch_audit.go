@@ -4,8 +4,8 @@ import (
 	"context"
 	"log/slog"
 
-	"zodbrepl/internal/health/audit"
-	"zodbrepl/internal/health/auditstate"
+	"zodbrepl/incremental/copies/audit"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/restore/node"
 )
 

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // scalarSizes has the bytes that each opcode of a scalar takes with its argument, and 0 for any other opcode.

@@ -11,7 +11,7 @@ import (
 	"github.com/klauspost/compress/zlib"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/zodb/sweep"
+	"zodbrepl/filestorage/sweep"
 )
 
 // The data of a record is two pickles with one memo (ZODB: serialize.py). The first has the class, the second the

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // parsed is a result of Parse that outlives the next one. A reference is "OID [CLASS] [weak] [in DATABASE]".

@@ -5,8 +5,8 @@ import (
 	"iter"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/sweep"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/zodb/sweep"
 )
 
 // State is the objects of a Data.fs at a commit boundary.

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"

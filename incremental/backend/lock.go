@@ -11,10 +11,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"zodbrepl/incremental/backend/lockfile"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/kernel"
-	"zodbrepl/internal/sys/lockfile"
 	"zodbrepl/internal/sys/timeout"
 )
 

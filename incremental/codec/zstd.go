@@ -11,7 +11,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/internal/streams"
 )
 

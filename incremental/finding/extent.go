@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/sys/crashpoint"
 )
 

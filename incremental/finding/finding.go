@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding/extent"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/extent"
-	"zodbrepl/internal/health/triage"
 )
 
 // Kind is what an examination looks for. A record of a later release may have kinds that this one does not know.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/health/extent"
+	"zodbrepl/incremental/finding/extent"
 )
 
 // No scenario of scripts/release/sample depends on these checks, which say when a finding of release 1.1.0 may end.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"zodbrepl/internal/zodb/patch"
+	"zodbrepl/filestorage/patch"
 )
 
 // PatchFormat is the format of a full backup with a Patch, of its deltas, and of a promotion that makes one of them

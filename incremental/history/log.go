@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 )
 

@@ -9,10 +9,10 @@ import (
 	"sort"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
 )
 
 // A year of backups has half a million entries, and most commands need one chain. An abridged chain is represented by

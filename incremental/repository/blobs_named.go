@@ -13,7 +13,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/blobstore"
-	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/internal/streams"
 )
 
@@ -25,7 +24,7 @@ type BlobNames struct {
 	// Evidence decides for transformed records; nil: none of them counts as a blob.
 	Evidence blob.Evidence
 
-	ids         idlist.List
+	ids         blob.IDList
 	sorted      bool
 	transformed bool
 }
@@ -88,7 +87,7 @@ func (n *BlobNames) Described(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.
 
 // InList returns the evidence of a sorted list. It reads the list at the first question, into 16 bytes for each blob.
 func InList(list iter.Seq2[blob.Blob, error]) blob.Evidence {
-	var ids idlist.List
+	var ids blob.IDList
 	read := sync.OnceValue(func() error {
 		for b, err := range list {
 			if err != nil {
@@ -109,7 +108,7 @@ func InList(list iter.Seq2[blob.Blob, error]) blob.Evidence {
 
 // InStore returns the evidence of the files in blobs/ of a repository. It lists them at the first question.
 func InStore(ctx context.Context, src backend.Source) blob.Evidence {
-	var ids idlist.List
+	var ids blob.IDList
 	return InList(func(yield func(blob.Blob, error) bool) {
 		err := blobstore.Compare(ctx, src, nil, nil, func(_ string, e fs.DirEntry) {
 			name, _, _ := strings.Cut(e.Name(), ".")

@@ -11,9 +11,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/sys/clock"
 )
 

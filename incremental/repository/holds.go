@@ -6,8 +6,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
 )
 

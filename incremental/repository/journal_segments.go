@@ -8,10 +8,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
 )
 
 // hasSegments reports whether a repository stores its journals in segments. Its writer may have no right to delete, so

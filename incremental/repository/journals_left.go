@@ -11,13 +11,11 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
-	"zodbrepl/internal/repo/forks"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/zodb/revisions"
 )
 
 // LeftJournals are those that earlier live backups have left in a place where something else is written next.
@@ -213,14 +211,14 @@ func (l LeftJournals) mayBePacked(ctx context.Context, p backend.Source, epoch i
 		return false, sight.Err
 	}
 	zeros, err := log.Zeros(ctx, head)
-	return err == nil && forks.LeftBehind(zeros, of.Epoch, tid) == nil, err
+	return err == nil && history.LeftBehind(zeros, of.Epoch, tid) == nil, err
 }
 
 // packExplains reports whether no object of a journal has an older revision in Data.fs. Where damage or writer.key
 // prevents that comparison, the marks of the pack are all the evidence that there is.
 func packExplains(ctx context.Context, data *filestorage.File, p backend.Source, of history.Name) (bool, error) {
 	j, err := readFrames(ctx, p, of)
-	var known revisions.Set
+	var known RevisionSet
 	for i := 0; i < len(j.frames) && err == nil; i++ {
 		scan := filestorage.NewChecker(journal.Name(of), j.frames[i].Start)
 		scan.OnRecord = func(r filestorage.Record, _ []byte) error { known.Add(r); return nil }

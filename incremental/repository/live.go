@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/lockfile"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sys/lockfile"
 )
 
 // MarkLive takes the lock by which IsLive knows that a live backup runs. It excludes no other command, so that asking

@@ -7,10 +7,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
 )
 
 // CheckFreeName returns an error of kind Usage if a name is in force for another transaction than that of tid, which

@@ -8,7 +8,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/repo/legacy"
+	"zodbrepl/incremental/legacy"
 )
 
 // HistoryDirs returns the directories that have a history, all but its blobs; "" is the repository itself. The newest

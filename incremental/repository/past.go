@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/extent"
-	"zodbrepl/internal/repo/legacy"
 )
 
 // Past is what the log of a repository holds.

@@ -10,7 +10,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/layers"
 )
 
 // baseMissing returns the error for a part of the base that a repository does not have.
@@ -203,7 +202,7 @@ func (l listing) search(name string) (int, bool) {
 // size returns 0 for a file that is not known to be readable.
 func (l listing) size(name string) int64 {
 	if i, ok := l.search(name); ok {
-		if fi, err := l[i].Info(); err == nil && fi.Mode().IsRegular() && !layers.IsFrozen(fi) {
+		if fi, err := l[i].Info(); err == nil && fi.Mode().IsRegular() && !backend.IsFrozen(fi) {
 			return fi.Size()
 		}
 	}

@@ -11,12 +11,12 @@ import (
 	"os"
 	"slices"
 
+	"zodbrepl/filestorage/patch"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
-	"zodbrepl/internal/zodb/patch"
 )
 
 // patchMemory is how many bytes of the patches of a stack stay in memory. The others wait in temporary files: a server

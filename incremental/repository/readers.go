@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/nodename"
 )

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // Shares reports whether a Data.fs and the newest chain have a transaction in common, or the repository has none. The

@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 )
 
 // A plan holds only some chains whole. Of an abridged one it knows the moments and the size, which is enough to decide

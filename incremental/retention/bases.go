@@ -5,9 +5,9 @@ import (
 	"context"
 	"slices"
 
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/repo/catalog"
 )
 
 // A chain that begins with a patch needs the whole chain before it. A removal marks the newest entries first, so a

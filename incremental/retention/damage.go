@@ -9,13 +9,13 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/damagereport"
+	"zodbrepl/incremental/copies/holds"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/damagereport"
-	"zodbrepl/internal/health/holds"
 )
 
 // damage is what commands have found, and nobody has repaired or given up.

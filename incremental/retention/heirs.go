@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/heal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/heal"
 )
 
 // unprovenHeirs returns, for each chain that loses increments in some round, the next full backup that stays. It may

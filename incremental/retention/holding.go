@@ -14,13 +14,13 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/copies/holds"
+	"zodbrepl/incremental/copies/roster"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/holds"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/roster"
 	"zodbrepl/internal/streams"
 )
 

@@ -5,12 +5,11 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/heal"
+	"zodbrepl/incremental/copies/placement"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/heal"
-	"zodbrepl/internal/health/placement"
-	"zodbrepl/internal/repo/marks"
 )
 
 // holes are the entries that the pruned copy has never had, from its first chain on, with the facts by which package
@@ -32,7 +31,7 @@ func findHoles(ctx context.Context, repo *repository.Repository, past *repositor
 	first := placement.Copy{Policy: keep.Retains, Chains: []placement.Chain{oldest}}
 	first.GivenUp = past.Listing.Pruned
 	if heal.IsLocal(repo.Source()) { // only a repository has skipped entries, and that is on this host
-		if first.GivenUp, err = marks.GivenUp(ctx, repo.Source(), past.Listing); err != nil {
+		if first.GivenUp, err = repository.GivenUpRanges(ctx, repo.Source(), past.Listing); err != nil {
 			return h, err
 		}
 	}
@@ -41,7 +40,7 @@ func findHoles(ctx context.Context, repo *repository.Repository, past *repositor
 	}
 	earlier := history.Range{Last: first.First()}
 	earlier.Last.Number--
-	h.entries = marks.Without(marks.Without(unlisted(past), earlier), first.GivenUp...)
+	h.entries = repository.RangesWithout(repository.RangesWithout(unlisted(past), earlier), first.GivenUp...)
 	if len(h.entries) == 0 {
 		return holes{}, nil
 	}
@@ -86,7 +85,7 @@ func unlisted(past *repository.Past) (missing []history.Range) {
 func (h holes) incomplete(names []repository.NamedMoment) map[repository.Stamp]bool {
 	chains := map[repository.Stamp]bool{}
 	h.known.Names = names
-	h.own.GivenUp = marks.Join(h.own.GivenUp, h.expired)
+	h.own.GivenUp = repository.JoinRanges(h.own.GivenUp, h.expired)
 	for _, v := range placement.Decide(h.own, h.known) {
 		chains[v.Stamp] = v.Presence == placement.Part && v.IsMissed()
 	}
@@ -108,7 +107,7 @@ func (h holes) giveUp(ctx context.Context, p *prune, place backend.Place) error 
 
 	h.known.Names = p.named
 	for _, entries := range placement.Forgone(h.own, h.known, h.entries, stays) {
-		if err := marks.GiveUp(ctx, p.repo, place, entries); err != nil {
+		if err := repository.GiveUp(ctx, p.repo, place, entries); err != nil {
 			return fault.New(nil, "cannot record that the expired chains which %s does not have are given up", place).
 				Because(err).Keeping("the other expired chains were removed")
 		}

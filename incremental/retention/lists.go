@@ -11,11 +11,11 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
 )
 

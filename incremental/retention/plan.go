@@ -5,10 +5,10 @@ import (
 	"runtime"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/holds"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/holds"
 )
 
 // plan takes the lock and finds what is to be removed.

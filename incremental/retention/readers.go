@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/holds"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/holds"
 )
 
 // readers are the leases in a repository: see repository.Lease.

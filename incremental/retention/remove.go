@@ -14,9 +14,9 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/blobstore"
 	"zodbrepl/incremental/internal/layout"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/crashpoint"
 )

@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"slices"
 
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 )
 
 // A promotion may leave transactions of the old master in a repository. They can be recovered only with the chain that

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"slices"
 
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 )
 
 // checkDats returns the error of a .dat that could not be read: it may list recovery points that no entry has.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 )
 
 // An entry between two chains that is lost or damaged may be the end of the first or the beginning of the second. If

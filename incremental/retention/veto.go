@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/copies/holds"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/health/holds"
 )
 
 // Veto returns why another copy may need some of the files that are about to be removed, or nil. goes selects their

@@ -9,12 +9,12 @@ import (
 	"syscall"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/sys/nodename"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // CompareRecords compares a Data.fs that was packed since with a chain of the file before the pack: each record with

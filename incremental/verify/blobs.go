@@ -16,7 +16,6 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/blobstore"
-	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
@@ -40,7 +39,7 @@ type blobCheck struct {
 	lacksLists bool // see dropUnreadable
 
 	directory *blob.Tree  // the blob directory of Options; nil: none
-	current   idlist.List // sorted: the blobs that it must have. Those that a pack has removed may linger
+	current   blob.IDList // sorted: the blobs that it must have. Those that a pack has removed may linger
 	mu        sync.Mutex  // guards the two below
 	damaged   int         // blobs in the directory whose content is not the listed one
 	firstErr  error       // of one of them

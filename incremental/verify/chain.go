@@ -8,10 +8,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/copies/heal"
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/extent"
-	"zodbrepl/internal/health/heal"
 	"zodbrepl/internal/streams"
 )
 

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
+	"zodbrepl/incremental/copies/heal"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/heal"
 )
 
 // warnOfDat reports a .dat that was incomplete before its chain was read, unless a shipment has completed it since.

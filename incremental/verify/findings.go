@@ -8,13 +8,13 @@ import (
 	"path/filepath"
 	"slices"
 
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/extent"
 )
 
 // found has the first damage that a verification has found in each of its subjects.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/repo/catalog"
 )
 
 // attempt is one pass over a repository, which other jobs may change meanwhile.

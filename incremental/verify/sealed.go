@@ -10,9 +10,9 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/copies/heal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/heal"
 )
 
 // sealedWarning is in the result for a repository whose key decrypts only entries and lists.

@@ -9,11 +9,11 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/layers"
 )
 
 // verifier is the state of one verification, with the faults so far.
@@ -68,7 +68,7 @@ func (v *verifier) fail(name string, err error) {
 		v.Faulty(name)
 	}
 	v.found.incomplete = true
-	if fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen) {
+	if fault.IsDamage(err) || errors.Is(err, backend.ErrFrozen) {
 		v.found.repository = cmp.Or(v.found.repository, err)
 		v.found.addFile(name, err)
 	} else {

@@ -13,14 +13,14 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/codec"
+	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/copies/heal"
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/extent"
-	"zodbrepl/internal/health/heal"
-	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/sys/durable"
 )
 

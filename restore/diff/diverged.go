@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/text/strictjson"

@@ -6,7 +6,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
-	"zodbrepl/internal/health/crossref"
+	"zodbrepl/restore/integrity/crossref"
 )
 
 // Database is a Data.fs under the name by which other databases refer to it.

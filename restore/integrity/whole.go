@@ -10,7 +10,7 @@ import (
 
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/health/lostobjects"
+	"zodbrepl/restore/integrity/lostobjects"
 )
 
 // FindWhole sets in each problem the newest recovery point of a repository at which the object exists, can be

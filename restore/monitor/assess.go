@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/triage"
-	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
 )

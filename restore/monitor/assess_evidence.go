@@ -4,11 +4,11 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/triage"
 )
 
 // assessEvidence judges this host's records about a copy.

@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/damagereport"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/damagereport"
-	"zodbrepl/internal/health/triage"
 	"zodbrepl/restore/node"
 )
 

@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/restore/node"
 )
 

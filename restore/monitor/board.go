@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"zodbrepl/internal/health/triage"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
-	"zodbrepl/restore/internal/page"
+	"zodbrepl/restore/monitor/page"
 	"zodbrepl/restore/node"
 )
 

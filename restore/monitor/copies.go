@@ -9,14 +9,14 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/copies/coverage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/patchstate"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/coverage"
-	"zodbrepl/internal/repo/continuity"
-	"zodbrepl/internal/repo/patchstate"
 	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/restore/node"
 )

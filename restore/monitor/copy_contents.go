@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/coverage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/coverage"
 	"zodbrepl/internal/sys/durable"
 )
 

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/copies/coverage"
+	"zodbrepl/incremental/copies/holds"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/coverage"
-	"zodbrepl/internal/health/holds"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
 )

@@ -21,7 +21,6 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/incomplete"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
@@ -55,7 +54,7 @@ func (s *Status) readDisks(ctx context.Context, dir string, examine func() error
 		return
 	}
 	found, err := timeout.Get(ctx, timeout.Limit{Where: timeout.Path(dir), After: blobsLimit}, func() (disks, error) {
-		d := disks{blobs: cmp.Or(durable.MustBeMounted(dir), incomplete.Check(dir), examine())}
+		d := disks{blobs: cmp.Or(durable.MustBeMounted(dir), blob.CheckComplete(dir), examine())}
 		d.readInodes(dir)
 		return d, nil
 	}, nil)

@@ -8,10 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
-	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 )

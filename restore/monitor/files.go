@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
 )
 

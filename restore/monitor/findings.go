@@ -8,15 +8,15 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/damagereport"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/damagereport"
-	"zodbrepl/internal/health/triage"
-	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
+	"zodbrepl/restore/standby"
 )
 
 // RecordedFinding is a fault that a command has found, and that no examination has cleared since.
@@ -136,7 +136,7 @@ func (s *Status) findAbandoned(ctx context.Context, src backend.Source, st node.
 	}
 	data, err := filepath.Abs(s.Data)
 	if err == nil {
-		s.left, err = abandoned.Examine(ctx, data, st, src)
+		s.left, err = standby.FindAbandoned(ctx, data, st, src)
 	}
 	if f := s.left.Finding; f != nil {
 		s.Findings = append(s.Findings, RecordedFinding{Finding: *f})

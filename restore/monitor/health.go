@@ -9,7 +9,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/restore/internal/page"
+	"zodbrepl/restore/monitor/page"
 	"zodbrepl/restore/node"
 )
 

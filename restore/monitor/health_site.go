@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/triage"
 )
 
 // lateFrom is the lag from which on it is remembered: a picture of a day shows no shorter one.

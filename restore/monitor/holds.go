@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/health/holds"
-	"zodbrepl/internal/health/triage"
+	"zodbrepl/incremental/copies/holds"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/sys/clock"
 )
 

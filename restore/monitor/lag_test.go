@@ -9,8 +9,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 )

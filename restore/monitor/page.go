@@ -9,7 +9,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/units"
-	"zodbrepl/restore/internal/page"
+	"zodbrepl/restore/monitor/page"
 	"zodbrepl/restore/node"
 )
 

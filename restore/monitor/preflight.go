@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/triage"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/health/triage"
 	"zodbrepl/internal/sys/durable"
 )
 

@@ -9,11 +9,11 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/triage"
-	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"

@@ -18,9 +18,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/triage"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )

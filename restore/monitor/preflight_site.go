@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/triage"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/netfs"
 	"zodbrepl/internal/text/units"

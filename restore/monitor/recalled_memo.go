@@ -10,15 +10,13 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/copies/holds"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/health/holds"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/hintfacts"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/text/strictjson"
 	"zodbrepl/restore/node"
@@ -71,7 +69,7 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 		if !backend.AbilitiesOf(src).Has(backend.StoresObjects) {
 			return listOnce(src)
 		}
-		r := &recalled{Source: src, whole: src, locks: layers.LocksOf(src), failed: map[string]error{},
+		r := &recalled{Source: src, whole: src, locks: backend.LocksOf(src), failed: map[string]error{},
 			memo: memo{Where: src.String(), Lists: map[string][]string{}, Files: map[string][]byte{}}}
 		head, own := known(r)
 		if seen, ok := seenEnds.Load(src.String()); ok {
@@ -117,7 +115,7 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 			head := shipped.Head
 			r.ends = catalog.HeadsOf(shipped)
 			if head != (history.Ref{}) { // so the directory responds
-				r.file = filepath.Join(own.Local, hintfacts.ListedFile(r.String()))
+				r.file = filepath.Join(own.Local, hints.ListedFile(r.String()))
 				r.own = own.Source
 				r.memo.Live, _ = repository.IsLive(backend.Dir(own.Local))
 			}

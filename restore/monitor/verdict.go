@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/triage"
 )
 
 // Level is a state in the convention of monitoring plug-ins. Its value is their exit code.

@@ -7,8 +7,8 @@ import (
 	"os"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/rollback"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/rollback"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"

@@ -10,10 +10,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"

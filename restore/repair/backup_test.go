@@ -13,8 +13,8 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
+	"zodbrepl/restore/browse/export"
 	"zodbrepl/restore/diff"
-	"zodbrepl/restore/export"
 	"zodbrepl/restore/repair"
 	"zodbrepl/restore/restoretest"
 )

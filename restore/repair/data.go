@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
@@ -19,7 +20,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
-	"zodbrepl/internal/zodb/salvage"
 	"zodbrepl/restore/node"
 )
 

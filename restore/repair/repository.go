@@ -10,14 +10,14 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/copies/heal"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/health/heal"
-	"zodbrepl/internal/repo/catalog"
 )
 
 // RepositoryOptions say which repository to repair, and from where. Place is required, and From or Others.

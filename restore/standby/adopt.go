@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"

@@ -14,10 +14,10 @@ import (
 
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/node"
 )

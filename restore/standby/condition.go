@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"time"
 
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/restore/node"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/copies/damagereport"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 )

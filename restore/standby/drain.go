@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/restore/node"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/restore/node"
 )
 

@@ -7,9 +7,9 @@ import (
 	"io"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/restore/node"
 )
 

@@ -16,7 +16,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
-	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 )
 
@@ -245,7 +244,7 @@ func (p *promotion) findAbandoned(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(p.DrainLimit, answerLimit))
 	defer cancel()
-	result, _ := abandoned.Examine(ctx, p.Data, p.s.state.current, p.s.src) // check repeats it, and reports a failure
+	result, _ := FindAbandoned(ctx, p.Data, p.s.state.current, p.s.src) // check repeats it, and reports a failure
 	result.Keep(ctx, p.Log)
 }
 

@@ -8,8 +8,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/repo/forks"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/node"
@@ -28,7 +28,7 @@ func (s *follower) rebuild(ctx context.Context, full repository.Increment) (err 
 	// The judge compares numbers. They do not cover the commits of a journal, or a fork point that the log no longer
 	// has. And keeps would accept the full backup if a pack has followed the promotion.
 	at := s.state.current.Applied
-	if promoted := forks.LeftBehind(seg.Zeros, at.Entry.Epoch, at.LastTID); promoted != nil {
+	if promoted := history.LeftBehind(seg.Zeros, at.Entry.Epoch, at.LastTID); promoted != nil {
 		how := fmt.Sprintf("it has transactions after %s, which %s did not have when it was promoted",
 			promoted.Promotion.Boundary.LastTID, promoted.Host)
 		return s.state.diverged(how)

@@ -8,11 +8,11 @@ import (
 	"io"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/zodb/salvage"
 	"zodbrepl/restore/node"
 )
 

@@ -11,7 +11,6 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
-	"zodbrepl/restore/internal/abandoned"
 	"zodbrepl/restore/node"
 )
 
@@ -168,7 +167,7 @@ func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report
 	isGivenUp := s.givesUp && p.Undelivered == "" // by a person, who gets the list
 	isComplete := p.Drained && len(p.Missing) == 0 && s.undrained == nil && !s.journals.tail.bad
 	if st.Role == node.Standby && !isGivenUp && !isComplete && !p.Handover {
-		if err := abandoned.Suspect(s.data); err != nil {
+		if err := SuspectAbandoned(s.data); err != nil {
 			return s.state.unwritable(err)
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/damagereport"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/damagereport"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"

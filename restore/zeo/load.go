@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // Nearly all requests are a loadBefore in one form: the pickled tuple (id, False, "loadBefore", arguments).

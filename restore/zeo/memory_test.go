@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/pickle"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/zodb/pickle"
 )
 
 const latest = ^filestorage.TID(0) >> 1

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // extensionOf returns what an application has written beside user and description. ok is false when that has other

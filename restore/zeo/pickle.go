@@ -6,7 +6,7 @@ import (
 	"math"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // A message has the plain values of package pickle. Ids are encoded as the 8 bytes that they are in Python.

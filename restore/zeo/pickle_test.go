@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // What the encoder of the real server writes for a value (ZEO: encoder in asyncio/marshal.py).

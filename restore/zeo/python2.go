@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // Python 2 has one type, str, for bytes and for most texts. Up to ZEO 5.1 its clients write pickles of protocol 1, and

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // str returns the pickle of a str of Python 2, which has it for names, ids and data alike.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 const (

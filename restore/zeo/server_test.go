@@ -22,9 +22,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/pickle"
 	"zodbrepl/fixtures"
 	"zodbrepl/internal/testing/testkit"
-	"zodbrepl/internal/zodb/pickle"
 	"zodbrepl/restore/node"
 )
 

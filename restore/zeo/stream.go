@@ -8,7 +8,7 @@ import (
 	"math"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/zodb/pickle"
+	"zodbrepl/filestorage/pickle"
 )
 
 // maxStream is the most bytes of a value: the length of a message has 32 bits.

@@ -7,7 +7,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/browse/graph/graphtest"
+	"zodbrepl/restore/browse/graph/graphtest"
 )
 
 func (d *demo) look() {

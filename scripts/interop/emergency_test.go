@@ -15,7 +15,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/health/incomplete"
 	"zodbrepl/internal/testing/testkit"
 )
 
@@ -122,7 +121,7 @@ func TestASiteRunsWhileItsBlobsAreRecovered(t *testing.T) {
 	recoverBlobs := strings.Fields(advice)
 	slowly := append([]string{binary}, append(recoverBlobs, "--limit-rate", "20K")...)
 	killRecovery := e.start(slowly...)
-	until(t, "blobs are being copied", func() bool { return incomplete.Check(e.blobs) != nil })
+	until(t, "blobs are being copied", func() bool { return blob.CheckComplete(e.blobs) != nil })
 	e.upload(1)
 
 	refused := e.try("backup", "--skip-missing-blobs")

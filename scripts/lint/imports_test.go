@@ -18,107 +18,107 @@ import (
 // stands for a package and all below it. Tests are freer: one may drive a whole chain from below, but none imports a
 // command.
 var allowed = []struct{ from, to string }{
-	{"internal/browse", "filestorage incremental/blob incremental/repository internal/browse/content " +
-		"internal/browse/graph internal/browse/timeline internal/fault internal/repo/... restore"},
-	{"internal/browse/browsetest", "internal/... filestorage fixtures incremental incremental/blob restore " +
+	{"restore/browse", "filestorage incremental/blob incremental/repository restore/browse/content " +
+		"restore/browse/graph restore/browse/timeline internal/fault internal/repo/... restore"},
+	{"restore/browse/browsetest", "internal/... filestorage fixtures incremental incremental/blob restore " +
 		"restore/restoretest"},
-	{"internal/browse/classes", "filestorage filestorage/objects internal/browse internal/browse/graph " +
-		"internal/browse/timeline internal/fault internal/zodb/pickle"},
-	{"internal/browse/content", "filestorage filestorage/objects internal/browse/graph internal/browse/statediff " +
-		"internal/fault internal/text/units internal/zodb/pickle"},
-	{"internal/browse/diskusage", "filestorage filestorage/objects incremental/blob internal/browse " +
-		"internal/browse/graph internal/browse/timeline internal/fault"},
-	{"internal/browse/dump", "filestorage incremental/blob incremental/repository internal/browse " +
-		"internal/browse/content internal/browse/graph internal/browse/timeline internal/fault internal/streams " +
+	{"restore/browse/classes", "filestorage filestorage/objects restore/browse restore/browse/graph " +
+		"restore/browse/timeline internal/fault filestorage/pickle"},
+	{"restore/browse/content", "filestorage filestorage/objects restore/browse/graph restore/browse/statediff " +
+		"internal/fault internal/text/units filestorage/pickle"},
+	{"restore/browse/diskusage", "filestorage filestorage/objects incremental/blob restore/browse " +
+		"restore/browse/graph restore/browse/timeline internal/fault"},
+	{"restore/browse/dump", "filestorage incremental/blob incremental/repository restore/browse " +
+		"restore/browse/content restore/browse/graph restore/browse/timeline internal/fault internal/streams " +
 		"internal/sys/... internal/text/..."},
-	{"internal/browse/graph", "filestorage filestorage/objects internal/fault internal/streams internal/zodb/pickle " +
-		"internal/zodb/sweep"},
-	{"internal/browse/graph/graphtest", "filestorage fixtures"},
-	{"internal/browse/inventory", "filestorage internal/browse internal/browse/content internal/browse/graph " +
-		"internal/browse/timeline internal/fault internal/text/fold internal/zodb/pickle"},
-	{"internal/browse/itemhistory", "filestorage internal/browse internal/browse/content internal/browse/graph " +
-		"internal/browse/timeline internal/fault internal/browse/statediff"},
-	{"internal/browse/period", "filestorage internal/browse internal/browse/content internal/browse/graph " +
-		"internal/browse/timeline internal/fault"},
-	{"internal/browse/statediff", "filestorage internal/fault internal/text/worddiff"},
-	{"internal/browse/timeline", "internal/... filestorage incremental/backend incremental/blob " +
+	{"restore/browse/graph", "filestorage filestorage/objects internal/fault internal/streams filestorage/pickle " +
+		"filestorage/sweep"},
+	{"restore/browse/graph/graphtest", "filestorage fixtures"},
+	{"restore/browse/inventory", "filestorage restore/browse restore/browse/content restore/browse/graph " +
+		"restore/browse/timeline internal/fault internal/text/fold filestorage/pickle"},
+	{"restore/browse/itemhistory", "filestorage restore/browse restore/browse/content restore/browse/graph " +
+		"restore/browse/timeline internal/fault restore/browse/statediff"},
+	{"restore/browse/period", "filestorage restore/browse restore/browse/content restore/browse/graph " +
+		"restore/browse/timeline internal/fault"},
+	{"restore/browse/statediff", "filestorage internal/fault internal/text/worddiff"},
+	{"restore/browse/timeline", "internal/... filestorage incremental/backend incremental/blob " +
 		"incremental/repository restore restore/diff"},
 	{"internal/fault", "internal/text/plain"},
-	{"internal/health/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
+	{"incremental/copies/audit", "internal/... filestorage incremental/backend incremental/blob incremental/finding " +
 		"incremental/hints incremental/history incremental/journal incremental/repository"},
-	{"internal/health/auditstate", "filestorage incremental/blob internal/streams " +
+	{"incremental/copies/auditstate", "filestorage incremental/blob internal/streams " +
 		"incremental/backend incremental/finding incremental/hints incremental/history " +
-		"incremental/repository internal/fault internal/repo/dirlimit internal/sys/clock internal/sys/crashpoint " +
-		"internal/health/placement internal/sys/diskspace internal/sys/durable internal/sys/nodename"},
-	{"internal/health/coverage", "incremental/backend incremental/hints incremental/history incremental/repository " +
-		"internal/health/placement " +
-		"internal/fault internal/health/auditstate internal/repo/catalog internal/repo/hintfacts " +
-		"internal/repo/layers internal/zodb/patch"},
-	{"internal/health/crossref", "filestorage filestorage/objects incremental/backend incremental/finding " +
+		"incremental/repository internal/fault incremental/backend/dirlimit internal/sys/clock internal/sys/crashpoint " +
+		"incremental/copies/placement internal/sys/diskspace internal/sys/durable internal/sys/nodename"},
+	{"incremental/copies/coverage", "incremental/backend incremental/hints incremental/history incremental/repository " +
+		"incremental/copies/placement " +
+		"internal/fault incremental/copies/auditstate incremental/catalog incremental/hints " +
+		"incremental/backend filestorage/patch"},
+	{"restore/integrity/crossref", "filestorage filestorage/objects incremental/backend incremental/finding " +
 		"internal/fault"},
-	{"internal/health/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
-		"incremental/repository internal/fault internal/repo/roster internal/sys/clock internal/sys/nodename"},
-	{"internal/health/extent", "internal/fault"},
-	{"internal/health/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
+	{"incremental/copies/damagereport", "incremental/backend incremental/finding incremental/hints incremental/history " +
+		"incremental/repository internal/fault incremental/copies/roster internal/sys/clock internal/sys/nodename"},
+	{"incremental/finding/extent", "internal/fault"},
+	{"incremental/copies/heal", "internal/... filestorage incremental/backend incremental/blob incremental/codec " +
 		"incremental/finding incremental/hints incremental/history incremental/repository"},
-	{"internal/health/holds", "incremental/backend incremental/finding incremental/history incremental/repository " +
-		"internal/fault internal/repo/catalog internal/text/units"},
-	{"internal/health/lostobjects", "filestorage filestorage/objects incremental/backend incremental/blob " +
-		"incremental/repository internal/fault internal/repo/catalog internal/repo/readonce internal/zodb/pickle " +
-		"internal/zodb/sweep"},
-	{"internal/health/incomplete", "internal/fault internal/sys/durable"},
-	{"internal/health/placement", "incremental/backend incremental/history incremental/repository"},
-	{"internal/health/reserve", "incremental/backend incremental/hints incremental/history incremental/repository " +
-		"internal/fault internal/repo/layers internal/sys/diskspace internal/sys/timeout internal/text/units"},
-	{"internal/health/retire", "internal/... incremental/backend incremental/finding incremental/hints " +
+	{"incremental/copies/holds", "incremental/backend incremental/finding incremental/history incremental/repository " +
+		"internal/fault incremental/catalog internal/text/units"},
+	{"restore/integrity/lostobjects", "filestorage filestorage/objects incremental/backend incremental/blob " +
+		"incremental/repository internal/fault incremental/catalog incremental/catalog/readonce filestorage/pickle " +
+		"filestorage/sweep"},
+	{"incremental/blob", "internal/fault internal/sys/durable"},
+	{"incremental/copies/placement", "incremental/backend incremental/history incremental/repository"},
+	{"incremental/copies/reserve", "incremental/backend incremental/hints incremental/history incremental/repository " +
+		"internal/fault incremental/backend internal/sys/diskspace internal/sys/timeout internal/text/units"},
+	{"incremental/copies/retire", "internal/... incremental/backend incremental/finding incremental/hints " +
 		"incremental/history incremental/repository"},
-	{"internal/health/siterecord", "internal/... incremental/backend incremental/hints incremental/history " +
+	{"incremental/copies/siterecord", "internal/... incremental/backend incremental/hints incremental/history " +
 		"incremental/repository incremental/retention"},
-	{"internal/health/triage", "internal/fault"},
+	{"incremental/finding/triage", "internal/fault"},
 	{"internal/notify", "internal/fault internal/notify/hook internal/sys/clock internal/sys/nodename " +
 		"internal/text/plain"},
 	{"internal/notify/hook", "internal/fault internal/sys/clock internal/text/plain internal/text/strictjson"},
-	{"internal/repo/accesskey", "internal/fault internal/sys/durable internal/text/textfile"},
-	{"internal/repo/backfill", "internal/... incremental/backend incremental/blob incremental/hints " +
+	{"transport/s3/accesskey", "internal/fault internal/sys/durable internal/text/textfile"},
+	{"incremental/copies/backfill", "internal/... incremental/backend incremental/blob incremental/hints " +
 		"incremental/history incremental/repository"},
-	{"internal/repo/blobfetch", "filestorage incremental/backend incremental/blob incremental/repository " +
-		"internal/fault internal/health/extent internal/health/reserve internal/repo/catalog internal/streams " +
+	{"restore/zeo/blobfetch", "filestorage incremental/backend incremental/blob incremental/repository " +
+		"internal/fault incremental/finding/extent incremental/copies/reserve incremental/catalog internal/streams " +
 		"internal/sys/diskspace internal/sys/durable"},
-	{"internal/repo/catalog", "filestorage incremental/backend incremental/blob incremental/history " +
-		"incremental/journal incremental/repository internal/fault internal/health/extent internal/repo/dirlimit " +
-		"internal/repo/readonce internal/streams internal/sys/clock internal/sys/durable internal/sys/nodename " +
-		"internal/zodb/patch internal/zodb/salvage"},
-	{"internal/repo/chainqueue", "filestorage incremental/history incremental/repository internal/repo/catalog"},
-	{"internal/repo/continuity", "filestorage filestorage/objects incremental/backend incremental/hints " +
-		"incremental/history incremental/repository internal/fault internal/repo/catalog internal/repo/forks " +
-		"internal/repo/hintfacts internal/streams internal/zodb/revisions internal/zodb/salvage"},
-	{"internal/repo/dirlimit", "internal/fault"},
-	{"internal/repo/forks", "filestorage incremental/history"},
-	{"internal/repo/hintfacts", "incremental/backend incremental/finding incremental/hints incremental/history " +
-		"internal/fault internal/repo/layers internal/sys/diskspace"},
-	{"internal/repo/keyinput", "incremental/backend incremental/history incremental/repository internal/fault " +
+	{"incremental/catalog", "filestorage incremental/backend incremental/blob incremental/history " +
+		"incremental/journal incremental/repository internal/fault incremental/finding/extent incremental/backend/dirlimit " +
+		"incremental/catalog/readonce internal/streams internal/sys/clock internal/sys/durable internal/sys/nodename " +
+		"filestorage/patch filestorage/salvage"},
+	{"incremental/catalog", "filestorage incremental/history incremental/repository incremental/catalog"},
+	{"incremental/continuity", "filestorage filestorage/objects incremental/backend incremental/hints " +
+		"incremental/history incremental/repository internal/fault incremental/catalog incremental/history " +
+		"incremental/hints internal/streams incremental/repository filestorage/salvage"},
+	{"incremental/backend/dirlimit", "internal/fault"},
+	{"incremental/history", "filestorage incremental/history"},
+	{"incremental/hints", "incremental/backend incremental/finding incremental/hints incremental/history " +
+		"internal/fault incremental/backend internal/sys/diskspace"},
+	{"transport/encrypted", "incremental/backend incremental/history incremental/repository internal/fault " +
 		"internal/streams"},
-	{"internal/repo/layers", "incremental/backend internal/repo/dirlimit internal/streams internal/sys/diskspace"},
-	{"internal/repo/legacy", "filestorage incremental/backend incremental/blob incremental/history internal/fault " +
+	{"incremental/backend", "incremental/backend incremental/backend/dirlimit internal/streams internal/sys/diskspace"},
+	{"incremental/legacy", "filestorage incremental/backend incremental/blob incremental/history internal/fault " +
 		"internal/streams internal/sys/crashpoint internal/sys/nodename"},
-	{"internal/repo/marks", "incremental/backend incremental/history incremental/repository internal/repo/dirlimit"},
-	{"internal/repo/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +
-		"internal/repo/hintfacts internal/sys/nodename internal/text/units"},
-	{"internal/repo/readonce", "incremental/backend incremental/history incremental/repository " +
-		"internal/repo/dirlimit internal/repo/layers internal/streams internal/sys/diskspace internal/sys/durable"},
-	{"internal/repo/rollback", "filestorage incremental/backend incremental/history incremental/repository " +
+	{"incremental/repository", "incremental/backend incremental/history incremental/repository incremental/backend/dirlimit"},
+	{"incremental/patchstate", "incremental/backend incremental/hints incremental/repository internal/fault " +
+		"incremental/hints internal/sys/nodename internal/text/units"},
+	{"incremental/catalog/readonce", "incremental/backend incremental/history incremental/repository " +
+		"incremental/backend/dirlimit incremental/backend internal/streams internal/sys/diskspace internal/sys/durable"},
+	{"incremental/rollback", "filestorage incremental/backend incremental/history incremental/repository " +
 		"internal/fault internal/text/strictjson"},
-	{"internal/repo/roster", "incremental/backend incremental/hints incremental/history incremental/repository " +
-		"internal/repo/hintfacts"},
-	{"internal/repo/standbyfile", "incremental/backend internal/repo/legacy"},
-	{"internal/sitescript", "filestorage internal/fault internal/zodb/zconfig"},
+	{"incremental/copies/roster", "incremental/backend incremental/hints incremental/history incremental/repository " +
+		"incremental/hints"},
+	{"incremental/repository", "incremental/backend incremental/legacy"},
+	{"cmd/zodbrepl/internal/sitescript", "filestorage internal/fault internal/zconfig"},
 	{"internal/streams", "internal/fault"},
 	{"internal/streams/lanes", "internal/streams"},
-	{"internal/streams/ranges", "internal/streams"},
+	{"transport/s3/ranges", "internal/streams"},
 	{"internal/sys/durable", "internal/fault internal/streams internal/sys/diskspace internal/sys/kernel " +
 		"internal/text/units"},
 	{"internal/sys/kernel", "internal/sys/diskspace"},
-	{"internal/sys/lockfile", "incremental/history internal/sys/clock internal/sys/durable internal/sys/kernel " +
+	{"incremental/backend/lockfile", "incremental/history internal/sys/clock internal/sys/durable internal/sys/kernel " +
 		"internal/sys/nodename internal/sys/timeout internal/text/plain"},
 	{"internal/sys/lowimpact", "internal/sys/diskspace internal/sys/kernel"},
 	{"internal/sys/netfs", "internal/fault internal/sys/durable internal/sys/kernel"},
@@ -127,12 +127,12 @@ var allowed = []struct{ from, to string }{
 	{"internal/testing/s3test", "internal/testing/testkit"},
 	// The model of the simulated site shares no code with the product.
 	{"internal/testing/sitetest", "internal/testing/s3test"},
-	{"internal/text/moment", "filestorage internal/fault internal/sys/timezone"},
+	{"filestorage/moment", "filestorage internal/fault internal/sys/timezone"},
 	{"internal/text/worddiff", ""},
-	{"internal/zodb/revisions", "filestorage"},
-	{"internal/zodb/salvage", "filestorage internal/fault"},
-	{"internal/zodb/sweep", "filestorage internal/streams"},
-	{"internal/zodb/zconfig", "internal/fault"},
+	{"incremental/repository", "filestorage"},
+	{"filestorage/salvage", "filestorage internal/fault"},
+	{"filestorage/sweep", "filestorage internal/streams"},
+	{"internal/zconfig", "internal/fault"},
 	{"internal/...", ""},
 	{"filestorage", "internal/..."},
 	{"filestorage/objects", "internal/... filestorage"},
@@ -160,9 +160,9 @@ var allowed = []struct{ from, to string }{
 	{"incremental/internal/dirstate", "incremental/backend incremental/repository incremental/history " +
 		"incremental/internal/layout"},
 	{"incremental/internal/patchmaker", "internal/... incremental/history"},
-	{"incremental/internal/idlist", "incremental/blob"},
+	{"incremental/blob", "incremental/blob"},
 	{"incremental/internal/inflate", ""},
-	{"incremental/internal/layout", "internal/sys/lockfile"},
+	{"incremental/internal/layout", "incremental/backend/lockfile"},
 	{"incremental/backend", "internal/... filestorage incremental/blob incremental/history"},
 	{"incremental/history", "internal/... filestorage"},
 	{"incremental/codec", "internal/... incremental/internal/inflate"},
@@ -171,11 +171,11 @@ var allowed = []struct{ from, to string }{
 
 	{"transport", "internal/... filestorage incremental incremental/backend incremental/blob incremental/hints " +
 		"incremental/history incremental/repository incremental/retention transport/sftp transport/ssh " +
-		"incremental/codec incremental/finding transport/s3 transport/encrypted transport/internal/segments"},
+		"incremental/codec incremental/finding transport/s3 transport/encrypted transport/segments"},
 	{"transport/s3", "internal/... incremental/backend incremental/blob"},
 	{"transport/encrypted", "internal/... incremental/backend incremental/blob incremental/history " +
 		"incremental/repository"},
-	{"transport/internal/segments", "internal/... filestorage incremental/backend incremental/history " +
+	{"transport/segments", "internal/... filestorage incremental/backend incremental/history " +
 		"incremental/journal"},
 	{"transport/live", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/hints incremental/history incremental/journal incremental/repository"},
@@ -186,9 +186,9 @@ var allowed = []struct{ from, to string }{
 	{"restore", "internal/... filestorage incremental incremental/backend incremental/blob incremental/finding " +
 		"incremental/history incremental/repository restore/node restore/stage restore/integrity " +
 		"filestorage/objects incremental/codec " + onlyForCompat},
-	{"restore/integrity", "internal/health/crossref internal/health/lostobjects " +
+	{"restore/integrity", "restore/integrity/crossref restore/integrity/lostobjects " +
 		"filestorage filestorage/objects incremental/backend"},
-	{"restore/export", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
+	{"restore/browse/export", "internal/... filestorage incremental/backend incremental/blob incremental/repository " +
 		"restore"},
 	{"restore/repair", "internal/... filestorage filestorage/objects incremental incremental/backend " +
 		"incremental/blob incremental/finding incremental/hints incremental/history " +
@@ -198,8 +198,8 @@ var allowed = []struct{ from, to string }{
 	{"restore/stage", "internal/... filestorage incremental/finding"},
 	{"restore/standby", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/journal incremental/repository restore/diff restore/node restore/stage " +
-		"incremental/finding restore/internal/abandoned"},
-	{"restore/internal/abandoned", "internal/... filestorage incremental/backend incremental/finding " +
+		"incremental/finding restore/standby"},
+	{"restore/standby", "internal/... filestorage incremental/backend incremental/finding " +
 		"incremental/history incremental/repository restore/node"},
 	{"restore/handover", "internal/... filestorage incremental incremental/backend incremental/history " +
 		"incremental/repository restore/node"},
@@ -209,11 +209,11 @@ var allowed = []struct{ from, to string }{
 		"incremental/history incremental/repository restore/diff restore/node restore/standby"},
 	{"restore/monitor", "internal/... filestorage incremental incremental/backend incremental/hints " +
 		"incremental/history incremental/repository incremental/retention incremental/finding restore/node " +
-		"restore/internal/abandoned " +
-		"restore/standby incremental/blob incremental/journal restore/internal/page"},
-	{"restore/internal/page", "internal/... filestorage incremental/backend incremental/history " +
-		"incremental/repository incremental/retention restore/node restore/internal/search"},
-	{"restore/internal/search", "internal/... filestorage incremental/backend incremental/repository"},
+		"restore/standby " +
+		"restore/standby incremental/blob incremental/journal restore/monitor/page"},
+	{"restore/monitor/page", "internal/... filestorage incremental/backend incremental/history " +
+		"incremental/repository incremental/retention restore/node restore/monitor/search"},
+	{"restore/monitor/search", "internal/... filestorage incremental/backend incremental/repository"},
 	{"restore/zeo", "internal/... filestorage restore/node"},
 	{"restore/restoretest", "internal/... filestorage incremental incremental/backend incremental/blob " +
 		"incremental/history incremental/journal incremental/repository restore restore/diff restore/handover " +
@@ -235,7 +235,7 @@ var allowed = []struct{ from, to string }{
 	{"cmd/zodbrepl/internal/daemon", "internal/... cmd/zodbrepl/internal/service restore/monitor"},
 	{"cmd/zodbrepl/internal/journald", ""},
 	{"cmd/zodbrepl/internal/render", "internal/... cmd/zodbrepl/internal/ui filestorage incremental/history " +
-		"incremental/repository restore/diff restore/export restore/monitor restore/node restore/standby"},
+		"incremental/repository restore/diff restore/browse/export restore/monitor restore/node restore/standby"},
 	{"cmd/zodbrepl/internal/runner", "internal/... cmd/zodbrepl/internal/service incremental/backend " +
 		"incremental/hints incremental/repository restore/monitor restore/node"},
 	{"cmd/zodbrepl/internal/service", "internal/... incremental/backend restore/node"},
@@ -256,7 +256,7 @@ var allowed = []struct{ from, to string }{
 	{"cmd/zodbrepl", "cmd/zodbrepl/internal/... internal/... filestorage filestorage/objects incremental " +
 		"incremental/backend incremental/blob incremental/codec incremental/finding incremental/hints " +
 		"incremental/history incremental/journal incremental/repository incremental/retention incremental/scrub " +
-		"incremental/verify restore restore/diff restore/export restore/handover restore/integrity restore/monitor " +
+		"incremental/verify restore restore/diff restore/browse/export restore/handover restore/integrity restore/monitor " +
 		"restore/node restore/rejoin restore/repair restore/standby restore/zeo transport transport/encrypted " +
 		"transport/live transport/s3 transport/ssh"},
 	{"fixtures/...", "filestorage fixtures"},
@@ -276,8 +276,8 @@ var libraries = map[string][]string{
 }
 
 // testOnly lists the packages that exist for tests: no package of the product imports them.
-var testOnly = []string{"fixtures/...", "internal/testing/...", "internal/browse/graph/graphtest",
-	"internal/browse/browsetest", "restore/restoretest", "transport/placetest", "scripts/..."}
+var testOnly = []string{"fixtures/...", "internal/testing/...", "restore/browse/graph/graphtest",
+	"restore/browse/browsetest", "restore/restoretest", "transport/placetest", "scripts/..."}
 
 // goPackage is what go list tells of a package.
 type goPackage struct {

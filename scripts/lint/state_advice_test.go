@@ -25,7 +25,7 @@ var (
 
 // removeOtherFiles are the sources whose messages remove a computed path outside hints/, standby/ and findings/.
 var removeOtherFiles = []string{
-	"filestorage/fsck.go", "filestorage/server_rescue.go", "internal/zodb/salvage/salvage.go", // beside Data.fs
+	"filestorage/fsck.go", "filestorage/server_rescue.go", "filestorage/salvage/salvage.go", // beside Data.fs
 	"incremental/backend/lock.go",             // a lock
 	"incremental/repository/journals_left.go", // in a scratch copy
 	"cmd/zodbrepl/status_notes.go",            // recovery.key

@@ -108,8 +108,8 @@ func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
 func TestFactsInAHintAreReadThroughAccessors(t *testing.T) {
 	productNodes(t, func(at token.Position, index *ast.IndexExpr) {
 		dir := filepath.Dir(strings.TrimPrefix(at.Filename, "../../"))
-		if lastName(index.X) == "Told" && dir != "incremental/hints" && dir != "internal/repo/hintfacts" {
-			t.Errorf("%s: add an accessor to internal/repo/hintfacts", at)
+		if lastName(index.X) == "Told" && dir != "incremental/hints" {
+			t.Errorf("%s: add an accessor to incremental/hints", at)
 		}
 	})
 }

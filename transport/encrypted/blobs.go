@@ -19,7 +19,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
@@ -165,7 +164,7 @@ func (u *upload) publish(ctx context.Context, name string) error {
 	}
 	err := u.run(ctx)
 	if err == nil {
-		err = layers.Resending(func() error { return u.p.inner.Publish(ctx, u.name, name) },
+		err = backend.Resending(func() error { return u.p.inner.Publish(ctx, u.name, name) },
 			func() error { return u.run(ctx) })
 	}
 	if err != nil && !errors.Is(err, fault.Unreachable) {
@@ -182,7 +181,7 @@ func (u *upload) replace(ctx context.Context, name string) error {
 		if err := u.run(ctx); err != nil {
 			return err
 		}
-		return layers.Resending(func() error { return inner.Replace(ctx, name) }, func() error { return u.run(ctx) })
+		return backend.Resending(func() error { return inner.Replace(ctx, name) }, func() error { return u.run(ctx) })
 	}
 	for n := 1; ; n++ {
 		aside := durable.QuarantineName(name, n)

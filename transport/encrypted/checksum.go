@@ -19,7 +19,6 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -105,7 +104,7 @@ func (p *place) verifyFull(ctx context.Context, name string, examined binding) e
 	want, err := backend.ReadSmall(ctx, p, file, backend.MaxCreate)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fault.Corrupt): // the backup itself may be good
-		return fault.New(layers.ErrNoChecksum,
+		return fault.New(backend.ErrNoChecksum,
 			"writer.key cannot verify %s: its header is damaged, or its checksum %s is lost",
 			backend.PathOf(p, name), file).
 			Remedy("run this command with recovery.key\notherwise make and ship a full backup")

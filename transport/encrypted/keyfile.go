@@ -13,7 +13,6 @@ import (
 	"filippo.io/age"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -122,9 +121,9 @@ func ReadKey(path string) (*Key, error) {
 		return nil, fault.New(fault.Usage, "a key was given in place of the path of its file").Remedy(remedy)
 	}
 	var k *Key
-	text, isPipe, err := keyinput.FromPipe(path)
+	text, isPipe, err := FromPipe(path)
 	if !isPipe {
-		text, err = durable.ReadFile(path, keyinput.MaxKey)
+		text, err = durable.ReadFile(path, MaxKey)
 	}
 	if err == nil {
 		k, err = parseKey(string(text))

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
-	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/sys/durable"
 )
 

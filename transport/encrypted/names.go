@@ -9,8 +9,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/legacy"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/repo/legacy"
 	"zodbrepl/internal/sys/durable"
 )
 

@@ -10,9 +10,9 @@ import (
 	"filippo.io/age"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/extent"
 	"zodbrepl/internal/streams"
 )
 

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/lockfile"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
-	"zodbrepl/internal/sys/lockfile"
 )
 
 const (

@@ -10,12 +10,12 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/lockfile"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
-	"zodbrepl/internal/sys/lockfile"
 	"zodbrepl/internal/sys/nodename"
 )
 

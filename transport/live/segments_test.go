@@ -28,8 +28,8 @@ import (
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 	"zodbrepl/transport/encrypted"
-	"zodbrepl/transport/internal/segments"
 	"zodbrepl/transport/live"
+	"zodbrepl/transport/segments"
 )
 
 // metered is a directory that counts as a bucket, for tests in simulated time.

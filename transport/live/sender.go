@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/lockfile"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/continuity"
 	"zodbrepl/internal/sys/clock"
-	"zodbrepl/internal/sys/lockfile"
 	"zodbrepl/internal/sys/timeout"
 )
 

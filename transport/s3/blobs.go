@@ -13,7 +13,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -113,7 +112,7 @@ func (b *Bucket) uploadBlob(ctx context.Context, name string, p *payload, isNew 
 	if err := put(); err != nil {
 		return err
 	}
-	return layers.Resending(func() (err error) {
+	return backend.Resending(func() (err error) {
 		defer b.release(ctx, &pending{upload: u})
 		if err = u.complete(ctx, isNew); errors.Is(err, errHidden) {
 			err = u.complete(ctx, false)

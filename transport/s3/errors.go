@@ -15,9 +15,8 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/accesskey"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/transport/s3/accesskey"
 )
 
 // The permissions, as a policy names them.
@@ -169,13 +168,13 @@ func (r *request) explain(f *failure) error {
 		e = fault.New(nil, "%s does not accept the credentials", b).
 			Remedy("check the access key, the secret key and the endpoint")
 	case f.is("InvalidObjectState"):
-		e = fault.New(layers.ErrFrozen, "%s is in a storage class that needs a restore", path).
+		e = fault.New(backend.ErrFrozen, "%s is in a storage class that needs a restore", path).
 			Remedy("restore the objects with the tools of the store, and remove the lifecycle rule that moved them")
 	case f.status == http.StatusInsufficientStorage || strings.Contains(f.code, "QuotaExceeded"):
 		e = fault.New(nil, "target %s is full", b).
 			Remedy("free some space in the store, or raise the quota%s", fault.OrPrune(b))
 	case f.lostUpload():
-		e = fault.New(layers.ErrSendAgain,
+		e = fault.New(backend.ErrSendAgain,
 			"the upload of %s was aborted or changed by another host, or by a lifecycle rule", path).
 			Remedy("run the command again")
 	case f.aboutSSE() && f.denied():

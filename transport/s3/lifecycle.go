@@ -10,12 +10,12 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"zodbrepl/internal/repo/layers"
+	"zodbrepl/incremental/backend"
 )
 
 const mayGetLifecycle = "s3:GetLifecycleConfiguration"
 
-// versioning implements layers.Versioned.
+// versioning implements backend.Versioned.
 type versioning struct{ *Bucket }
 
 // showsVersions reports whether an answer is that of a bucket with versioning. Some stores without it still give a
@@ -26,32 +26,32 @@ func showsVersions(method string, answer http.Header) bool {
 	return isOfVersion && id != "" && id != "null"
 }
 
-// Prefix implements layers.Versioned.
+// Prefix implements backend.Versioned.
 func (v versioning) Prefix() string { return v.at.key("") }
 
-// AskOldVersions implements layers.Versioned.
-func (v versioning) AskOldVersions(ctx context.Context) (layers.OldVersions, error) {
+// AskOldVersions implements backend.Versioned.
+func (v versioning) AskOldVersions(ctx context.Context) (backend.OldVersions, error) {
 	rules, err := call(ctx, v.request(mayGetLifecycle, ""), (*client).GetBucketLifecycleConfiguration,
 		&s3.GetBucketLifecycleConfigurationInput{Bucket: &v.at.bucket})
-	var answer layers.OldVersions
+	var answer backend.OldVersions
 	switch f := failureIn(err); {
 	case err == nil && slices.ContainsFunc(rules.Rules, v.expiresOldVersions):
-		return layers.RuleExpires, nil
+		return backend.RuleExpires, nil
 	case err == nil, f.is("NoSuchLifecycleConfiguration"):
-		answer = layers.NoRule
+		answer = backend.NoRule
 	case f.transient(), f.status == 0:
 		return "", err
 	case f.denied():
-		answer = layers.RulesDenied
+		answer = backend.RulesDenied
 	default:
-		answer = layers.RulesNotShown
+		answer = backend.RulesNotShown
 	}
 
 	// Objects keep their ids when versioning is suspended. An account that may not ask has only those to go by.
 	state, err := call(ctx, v.request(mayGetVersioning, ""), (*client).GetBucketVersioning,
 		&s3.GetBucketVersioningInput{Bucket: &v.at.bucket})
 	if err == nil && state.Status != types.BucketVersioningStatusEnabled {
-		return layers.VersioningOff, nil
+		return backend.VersioningOff, nil
 	}
 	return answer, nil
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/repo/layers"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/testing/s3test"
 )
 
@@ -20,22 +20,22 @@ func TestOnlyARuleForAllOldVersionsOfThePrefixCounts(t *testing.T) {
 	filter := func(inner string) string { return on + expiry + "<Filter>" + inner + "</Filter>" }
 	store := s3test.StartMemory(t)
 	bucket := versioning{openURL(t, store.URL("site"), Options{})}
-	for rule, want := range map[string]layers.OldVersions{
-		filter(""):                                  layers.RuleExpires,
-		filter("<Prefix>site/</Prefix>"):            layers.RuleExpires,
-		filter("<And><Prefix>si</Prefix></And>"):    layers.RuleExpires,
-		on + expiry + "<Prefix>site</Prefix>":       layers.RuleExpires,
-		on + expiry + "<Prefix>site2/</Prefix>":     layers.NoRule,
-		filter("<Prefix>site/log/</Prefix>"):        layers.NoRule,
-		filter("<And><Prefix>other</Prefix></And>"): layers.NoRule,
-		filter(tag):                                    layers.NoRule,
-		filter("<And>" + tag + "</And>"):               layers.NoRule,
-		"<Status>Disabled</Status>" + expiry:           layers.NoRule,
-		on + "<Expiration><Days>9</Days></Expiration>": layers.NoRule,
+	for rule, want := range map[string]backend.OldVersions{
+		filter(""):                                  backend.RuleExpires,
+		filter("<Prefix>site/</Prefix>"):            backend.RuleExpires,
+		filter("<And><Prefix>si</Prefix></And>"):    backend.RuleExpires,
+		on + expiry + "<Prefix>site</Prefix>":       backend.RuleExpires,
+		on + expiry + "<Prefix>site2/</Prefix>":     backend.NoRule,
+		filter("<Prefix>site/log/</Prefix>"):        backend.NoRule,
+		filter("<And><Prefix>other</Prefix></And>"): backend.NoRule,
+		filter(tag):                                    backend.NoRule,
+		filter("<And>" + tag + "</And>"):               backend.NoRule,
+		"<Status>Disabled</Status>" + expiry:           backend.NoRule,
+		on + "<Expiration><Days>9</Days></Expiration>": backend.NoRule,
 
-		filter("<ObjectSizeLessThan>9</ObjectSizeLessThan>"): layers.NoRule,
+		filter("<ObjectSizeLessThan>9</ObjectSizeLessThan>"): backend.NoRule,
 		on + "<NoncurrentVersionExpiration>" + days + "<NewerNoncurrentVersions>1</NewerNoncurrentVersions>" +
-			"</NoncurrentVersionExpiration>": layers.NoRule,
+			"</NoncurrentVersionExpiration>": backend.NoRule,
 	} {
 		store.With(func(c *s3test.Contents) {
 			c.Intercept = func(r *s3test.Request) (f s3test.Fault) {

@@ -13,8 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/repo/dirlimit"
-	"zodbrepl/internal/repo/layers"
+	"zodbrepl/incremental/backend/dirlimit"
 )
 
 const logDir = "log"
@@ -158,7 +157,7 @@ func (e *entry) Mode() fs.FileMode {
 
 func (e *entry) Sys() any {
 	if e.frozen {
-		return layers.ErrFrozen
+		return backend.ErrFrozen
 	}
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/accesskey"
+	"zodbrepl/transport/s3/accesskey"
 )
 
 // URLOptions are the names that ParseURL takes from the query of a URL.

@@ -9,9 +9,8 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -162,7 +161,7 @@ func (b *Bucket) readMarker(ctx context.Context) (m marker, err error) {
 // returns its name.
 func (b *Bucket) MendMarker(ctx context.Context) (name string, _ error) {
 	_, damage := b.check(ctx)
-	if !errors.Is(damage, fault.Corrupt) && !errors.Is(damage, layers.ErrFrozen) || b.isPast() {
+	if !errors.Is(damage, fault.Corrupt) && !errors.Is(damage, backend.ErrFrozen) || b.isPast() {
 		return "", damage
 	}
 	if has, err := b.hasLog(ctx); !has || errors.Is(damage, fault.LaterFormat) {

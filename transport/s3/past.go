@@ -15,10 +15,10 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"golang.org/x/sync/semaphore"
 
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/clock"
-	"zodbrepl/internal/text/moment"
 )
 
 const (

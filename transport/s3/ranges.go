@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"zodbrepl/internal/streams/ranges"
+	"zodbrepl/transport/s3/ranges"
 )
 
 // errNoRanges is the error of a parallel range to which the store has answered with the whole object.

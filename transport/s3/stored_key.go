@@ -9,8 +9,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 
-	"zodbrepl/internal/repo/accesskey"
 	"zodbrepl/internal/sys/durable"
+	"zodbrepl/transport/s3/accesskey"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/repo/accesskey"
 	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/transport/s3/accesskey"
 )
 
 // keyedStore accepts the access keys that begin with its name, and remembers the last one that it has served.

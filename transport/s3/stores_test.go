@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
 )
@@ -107,7 +107,7 @@ func TestEveryNewObjectAndNoOtherRequestAsksForServerSideEncryption(t *testing.T
 }
 
 func TestAConflictAtCompletionBeginsANewUploadTwiceAtMost(t *testing.T) {
-	for dead, want := range map[string]error{"0 1": nil, "0 1 2": layers.ErrSendAgain} {
+	for dead, want := range map[string]error{"0 1": nil, "0 1 2": backend.ErrSendAgain} {
 		m, _ := inStore(t, refusing(func(r *s3test.Request) bool {
 			return isCompletion(r) && strings.Contains(dead, r.Query.Get("uploadId"))
 		}, s3test.Fault{Status: 409, Code: "ConditionalRequestConflict"}))

@@ -18,7 +18,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/repo/layers"
 )
 
 const (
@@ -183,7 +182,7 @@ func (u *upload) complete(ctx context.Context, exclusive bool) error {
 		in.IfNoneMatch = nil // some stores have the condition only for PUT
 		err = b.commit(ctx, w)
 	}
-	if errors.Is(err, layers.ErrSendAgain) {
+	if errors.Is(err, backend.ErrSendAgain) {
 		b.refused.Store(u.id, nil) // the account may have no right to abort it
 		if failureIn(err).lostUpload() {
 			u.id = "" // it may be another host's now

@@ -14,7 +14,6 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 )
 
@@ -180,7 +179,7 @@ func (b *Bucket) commit(ctx context.Context, w write) error {
 		// After a lost answer, the conflict may be with our own completion, which is still running.
 		if w.inParts && conflict && f.status == http.StatusConflict &&
 			(!unsure || f.is("ConditionalRequestConflict")) {
-			return fault.New(layers.ErrSendAgain, "the store has given up the upload of %s, because of another "+
+			return fault.New(backend.ErrSendAgain, "the store has given up the upload of %s, because of another "+
 				"request for that key", backend.PathOf(b, w.name)).Because(f).Keeping(unchanged).
 				Remedy("run the command again")
 		}

@@ -14,8 +14,8 @@ import (
 
 	"github.com/pkg/sftp"
 
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/dirlimit"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timeout"

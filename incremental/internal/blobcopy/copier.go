@@ -21,7 +21,6 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
@@ -65,7 +64,7 @@ type Copier struct {
 type Job struct {
 	Stamp    repository.Stamp
 	Named    *repository.BlobNames // by its records
-	Unstored idlist.List           // see FindUnstored
+	Unstored blob.IDList           // see FindUnstored
 	Last     *repository.Increment // the newest increment before it; nil: none
 	Journal  repository.Increment  // after Last
 	IsFull   bool

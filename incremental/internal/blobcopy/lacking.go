@@ -12,17 +12,15 @@ import (
 	"strings"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/incomplete"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // lackingBlobs are blobs that the directory lacks, or has damaged.
 type lackingBlobs struct {
-	ids      idlist.List
+	ids      blob.IDList
 	damaged  map[blob.ID]error // at most namedLacking of them, with the reason
 	misnamed []blob.Blob       // the files that the directory has in their place
 }
@@ -50,7 +48,7 @@ func (c *Copier) explainLacking(ctx context.Context, dir *blob.Tree, lacking *la
 	if err != nil {
 		return nil, err
 	}
-	if err := incomplete.Check(c.Directory); err != nil {
+	if err := blob.CheckComplete(c.Directory); err != nil {
 		err = fault.New(nil, "cannot back up %s", fault.Count(lacking.ids.Len(), "blob")).Because(err).
 			Keeping("no backup was made")
 		c.Found(ctx, finding.UnsavedBlobs, finding.Recent, c.Directory, err)
@@ -152,7 +150,7 @@ func bringBack() fault.Step {
 }
 
 // findLacking calls found for each of the sorted blobs that the live Data.fs names, with its transaction and record.
-func (c *Copier) findLacking(ctx context.Context, ids *idlist.List,
+func (c *Copier) findLacking(ctx context.Context, ids *blob.IDList,
 	found func(int, filestorage.Transaction, filestorage.Record) error) error {
 	live, closer, err := c.Reopen(ctx)
 	if err != nil {

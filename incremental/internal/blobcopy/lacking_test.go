@@ -11,7 +11,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/incremental/internal/idlist"
 )
 
 // Earlier releases listed a blob for every back pointer of a blob in repozo's increments. Such a list must not stop
@@ -22,7 +21,7 @@ func TestAListedBlobOfAnUndoThatLeadsToADeletionIsNotMissing(t *testing.T) {
 	defer g.Close()
 	_, err = g.Commit("", "", fixtures.Record{OID: 5, Data: []byte("a blob")})
 	require.NoError(t, err)
-	var listed idlist.List
+	var listed blob.IDList
 	for range 3 { // undo, redo, undo
 		txn := g.Begin("", "", nil)
 		txn.BackTo(5)

@@ -6,12 +6,11 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/salvage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/internal/blobstore"
-	"zodbrepl/incremental/internal/idlist"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/zodb/salvage"
 )
 
 // FindUnstored finds the blobs that the chain up to prev names and the repository does not have: those of backups
@@ -21,7 +20,7 @@ import (
 //
 // data begins with the bytes of the chain. With isStrict, a damaged header in them is an error.
 func (c *Copier) FindUnstored(ctx context.Context, data *filestorage.File, prev repository.Increment, isStrict bool) (
-	found idlist.List, err error) {
+	found blob.IDList, err error) {
 	last := prev.Entry.Ref()
 	if c.Directory == "" || c.Hint.Blobs == last && c.Hint.Examined == last && !c.Deep && !c.isBack() {
 		return found, nil
@@ -91,7 +90,7 @@ func (c *Copier) isBack() bool {
 // them. It reads Data.fs from the end of the last increment that this host has examined; with Options.Deep from
 // its beginning.
 func (c *Copier) findUnlisted(ctx context.Context, data *filestorage.File, chain []repository.Increment, end int64,
-	isStrict bool, found *idlist.List) error {
+	isStrict bool, found *blob.IDList) error {
 	from := data.First()
 	examined := func(inc repository.Increment) bool { return inc.Entry != nil && inc.Entry.Ref() == c.Hint.Examined }
 	if i := slices.IndexFunc(chain, examined); i >= 0 && !c.Deep {

@@ -14,11 +14,10 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/extent"
-	"zodbrepl/internal/repo/dirlimit"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
 )
@@ -271,8 +270,8 @@ func (k Expected) compare(ctx context.Context, src backend.Source, e fs.DirEntry
 		err := fault.New(fault.Corrupt, "%s has %d bytes, but its blob list records %d", fault.Path(src, name),
 			fi.Size(), k.size).Remedy("%s", k.restore(src))
 		return backend.Damaged(src.String(), extent.Mark(err, extent.Of(extent.Size, name)))
-	case err == nil && layers.IsFrozen(fi):
-		if err := streams.TryOpen(ctx, src, blob.Store.Path(k.OID, k.TID)); errors.Is(err, layers.ErrFrozen) {
+	case err == nil && backend.IsFrozen(fi):
+		if err := streams.TryOpen(ctx, src, blob.Store.Path(k.OID, k.TID)); errors.Is(err, backend.ErrFrozen) {
 			return err
 		}
 	}

@@ -2,7 +2,7 @@
 // docs/format.md.
 package layout
 
-import "zodbrepl/internal/sys/lockfile"
+import "zodbrepl/incremental/backend/lockfile"
 
 // The names in a repository (the first five are repozo's; ZODB: scripts/repozo.py):
 //

@@ -12,9 +12,9 @@ import (
 	"io"
 	"os"
 
+	"zodbrepl/filestorage/patch"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/zodb/patch"
 )
 
 // ErrTooLarge is the error for a patch that saves too little to depend on a base.

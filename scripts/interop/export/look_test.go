@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse/diskusage"
+	"zodbrepl/restore/browse/diskusage"
 )
 
 // ask returns the result of a command.

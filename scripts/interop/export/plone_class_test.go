@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/classes"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/classes"
 	"zodbrepl/scripts/interop/built"
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/itemhistory"
-	"zodbrepl/internal/browse/statediff"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/itemhistory"
+	"zodbrepl/restore/browse/statediff"
 	"zodbrepl/scripts/interop/built"
 )
 

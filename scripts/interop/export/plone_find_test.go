@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/inventory"
 	"zodbrepl/scripts/interop/built"
 )
 

@@ -16,12 +16,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/diskusage"
-	"zodbrepl/internal/browse/dump"
-	"zodbrepl/internal/browse/inventory"
-	"zodbrepl/internal/browse/itemhistory"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/diskusage"
+	"zodbrepl/restore/browse/dump"
+	"zodbrepl/restore/browse/inventory"
+	"zodbrepl/restore/browse/itemhistory"
 	"zodbrepl/scripts/interop/built"
 )
 

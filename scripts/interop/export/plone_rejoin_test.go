@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse/period"
 	"zodbrepl/scripts/interop/built"
 )
 

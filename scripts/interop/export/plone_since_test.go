@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/period"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/period"
 	"zodbrepl/scripts/interop/built"
 )
 

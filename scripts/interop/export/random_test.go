@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse/inventory"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse/inventory"
 )
 
 // expected is a line of random_site.py.

@@ -19,14 +19,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/content"
-	"zodbrepl/internal/browse/diskusage"
-	"zodbrepl/internal/browse/dump"
-	"zodbrepl/internal/browse/graph"
-	"zodbrepl/internal/browse/inventory"
-	"zodbrepl/internal/browse/itemhistory"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/content"
+	"zodbrepl/restore/browse/diskusage"
+	"zodbrepl/restore/browse/dump"
+	"zodbrepl/restore/browse/graph"
+	"zodbrepl/restore/browse/inventory"
+	"zodbrepl/restore/browse/itemhistory"
 	"zodbrepl/scripts/interop/built"
 )
 

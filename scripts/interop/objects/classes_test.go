@@ -14,10 +14,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/classes"
-	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/classes"
+	"zodbrepl/restore/browse/timeline"
 )
 
 // agreeOnClasses compares the search for classes with those that the unpickler of a Python asks for. It searches for

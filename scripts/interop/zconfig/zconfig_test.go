@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/internal/testing/testkit"
-	"zodbrepl/internal/zodb/zconfig"
+	"zodbrepl/internal/zconfig"
 	"zodbrepl/scripts/interop/built"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/timeout"

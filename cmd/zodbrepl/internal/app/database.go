@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/transport"
+	"zodbrepl/transport/encrypted"
 )
 
 func (c *Common) KeyFlag() cli.Flag {
@@ -97,14 +97,14 @@ func (v *Values) setDatabase() (err error) {
 // while a password manager asks for its passphrase. given are the addresses as the options had them.
 func (c *Common) receiveKeys(given []site.Address) {
 	if site.IsKey(c.Key) {
-		keyinput.Receive(c.Key)
+		encrypted.Receive(c.Key)
 	}
 	for _, a := range given {
 		if slices.Contains(c.DB.Addresses(), a) { // else --key has replaced its key
-			keyinput.Receive(a.Key)
+			encrypted.Receive(a.Key)
 		}
 	}
 	for _, argument := range c.Arguments {
-		keyinput.Receive(transport.KeyOf(argument))
+		encrypted.Receive(transport.KeyOf(argument))
 	}
 }

@@ -9,11 +9,11 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/damagereport"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/damagereport"
-	"zodbrepl/internal/health/extent"
 )
 
 // RecordDamage makes a finding of the damage that a command has met in a repository, and reports whether it has.

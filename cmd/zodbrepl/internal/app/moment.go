@@ -17,9 +17,9 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timezone"
-	"zodbrepl/internal/text/moment"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore"
 )

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/moment"
 )
 
 // refuseMomentAsHook refuses --before MOMENT and --after MOMENT. They are hooks, so a shell would run the moment.

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode"
 
-	"zodbrepl/internal/text/moment"
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/text/plain"
 )
 

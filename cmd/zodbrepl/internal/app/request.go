@@ -14,8 +14,8 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
-	"zodbrepl/internal/repo/accesskey"
 	"zodbrepl/internal/sys/timezone"
+	"zodbrepl/transport/s3/accesskey"
 )
 
 // Request is a command line whose options are resolved.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/transport/encrypted"
 )
 
 // WarnOfPlainText returns the transport.ShipOptions.BeforePlain for some targets.
@@ -24,8 +24,8 @@ func (c *Common) WarnOfPlainText(targets ...site.Address) func(string, *slog.Log
 
 // WhyKeyIsMissed returns why a target without a key may have been meant to have one, "" if nothing suggests that.
 func WhyKeyIsMissed(target site.Address) string {
-	if keyinput.HasStrayKey(target.String()) {
-		return keyinput.StrayReason
+	if encrypted.HasStrayKey(target.String()) {
+		return encrypted.StrayReason
 	}
 	variable := Setting{Name: "key"}.variableName()
 	for name, meant := range misspellings {

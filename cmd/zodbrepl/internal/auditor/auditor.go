@@ -13,12 +13,11 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/audit"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/audit"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/layers"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/transport"
 )
@@ -59,8 +58,8 @@ type ending struct {
 // MayBeDamage reports whether an error may come from damaged files.
 // It includes a divergence: that is how an entry with one changed digit looks.
 func MayBeDamage(err error) bool {
-	return fault.IsDamage(err) || errors.Is(err, layers.ErrFrozen) || errors.Is(err, fault.Diverged) ||
-		errors.Is(err, layers.ErrNameTaken)
+	return fault.IsDamage(err) || errors.Is(err, backend.ErrFrozen) || errors.Is(err, fault.Diverged) ||
+		errors.Is(err, backend.ErrNameTaken)
 }
 
 func endingOf(err error) ending {

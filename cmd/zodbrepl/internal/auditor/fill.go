@@ -5,7 +5,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/health/audit"
+	"zodbrepl/incremental/copies/audit"
 	"zodbrepl/transport"
 )
 

@@ -4,8 +4,8 @@ import (
 	"sync"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/health/audit"
-	"zodbrepl/internal/health/placement"
+	"zodbrepl/incremental/copies/audit"
+	"zodbrepl/incremental/copies/placement"
 )
 
 // Policy returns the retention of the repository or a target. A nil Policy knows none.

@@ -10,9 +10,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/catalog/readonce"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/catalog"
-	"zodbrepl/internal/repo/readonce"
 	"zodbrepl/restore"
 )
 

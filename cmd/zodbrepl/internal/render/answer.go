@@ -5,9 +5,9 @@ import (
 	"io"
 
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
+	"zodbrepl/restore/browse"
 )
 
 // PrintMoment prints which state an answer is of.

@@ -5,12 +5,12 @@ import (
 	"strings"
 
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/itemhistory"
-	"zodbrepl/internal/browse/statediff"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/worddiff"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/itemhistory"
+	"zodbrepl/restore/browse/statediff"
 )
 
 // PrintDiffs prints revisions with their differences. It escapes all foreign text, so out may be a terminal itself.

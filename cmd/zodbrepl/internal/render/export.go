@@ -14,7 +14,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
-	"zodbrepl/restore/export"
+	"zodbrepl/restore/browse/export"
 )
 
 // ExportRequest is what a person has given to export.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/service"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/health/auditstate"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"

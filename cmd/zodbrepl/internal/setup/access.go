@@ -10,8 +10,8 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/setup/worker"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/accesskey"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/transport/s3/accesskey"
 )
 
 // newAccessKey is an access key that has opened a bucket, and is still to be stored.

@@ -12,7 +12,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/zodb/zconfig"
+	"zodbrepl/internal/zconfig"
 )
 
 const (

@@ -3,7 +3,7 @@ package setup
 import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/transport/encrypted"
 )
 
 // adviseOnKeys adds the warnings of init about targets that get no key, or that may not accept theirs.
@@ -13,9 +13,9 @@ func (s *setup) adviseOnKeys(hasFailed bool) {
 		for _, a := range db.targets {
 			switch {
 			case a.DecidesKey():
-			case key == "" && keyinput.HasStrayKey(a.String()):
+			case key == "" && encrypted.HasStrayKey(a.String()):
 				s.warn("%s will not be encrypted: %s; write ?key=FILE after the name, in targets and from of %s",
-					a.Name, keyinput.StrayReason, s.Config)
+					a.Name, encrypted.StrayReason, s.Config)
 			case key == "" && app.WhyKeyIsMissed(a) != "" && s.isGuided():
 				s.warn("%s is not encrypted; only a new, empty target can be, with --encrypt", a.Name)
 			case key == "" && app.WhyKeyIsMissed(a) != "":

@@ -7,7 +7,6 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/transport/encrypted"
 )
@@ -82,7 +81,7 @@ func (k *keyring) giveUpRecoveryKey(ctx context.Context, proof *heldKey) (err er
 	case proof != nil:
 		k.did("key", "%s is the recovery.key of this site; the service has only writer.key", proof.path)
 	}
-	if proof != nil && proof.file != nil && proof.file.Mode().IsRegular() && !keyinput.IsPipe(proof.path) {
+	if proof != nil && proof.file != nil && proof.file.Mode().IsRegular() && !encrypted.IsPipe(proof.path) {
 		k.warn("%s decrypts the backups: keep it in two safe places, and then not on the master", proof.path)
 	}
 	return nil
@@ -118,7 +117,7 @@ func (k *keyring) askForCopy(ctx context.Context, left *heldKey) (*heldKey, erro
 
 // readPastedKey reads up to the second secret of a key, or up to an empty line.
 func readPastedKey(line func() (string, error)) (text []byte, _ error) {
-	for bytes.Count(bytes.ToUpper(text), []byte("AGE-SECRET-KEY-")) < 2 && len(text) < keyinput.MaxKey {
+	for bytes.Count(bytes.ToUpper(text), []byte("AGE-SECRET-KEY-")) < 2 && len(text) < encrypted.MaxKey {
 		next, err := line()
 		if err != nil || next == "" {
 			return text, err
@@ -129,7 +128,7 @@ func readPastedKey(line func() (string, error)) (text []byte, _ error) {
 }
 
 func pastedKey(text []byte) (*heldKey, error) {
-	path, forget := keyinput.Hold(text)
+	path, forget := encrypted.HoldKey(text)
 	defer forget()
 	key, err := encrypted.ReadKey(path)
 	return &heldKey{Key: key, text: text}, err

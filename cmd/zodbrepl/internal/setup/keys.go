@@ -14,7 +14,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/transport/encrypted"
@@ -29,14 +28,14 @@ type heldKey struct {
 }
 
 func readKey(path string) (*heldKey, error) {
-	keyinput.Receive(path)
+	encrypted.Receive(path)
 	key, err := encrypted.ReadKey(path)
 	if err != nil {
 		return nil, err
 	}
-	text, isPipe, err := keyinput.FromPipe(path)
+	text, isPipe, err := encrypted.FromPipe(path)
 	if !isPipe {
-		text, err = durable.ReadFile(path, keyinput.MaxKey)
+		text, err = durable.ReadFile(path, encrypted.MaxKey)
 	}
 	if err != nil {
 		return nil, err

@@ -18,7 +18,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/timeout"
@@ -92,7 +91,7 @@ func (s *setup) chooseKey() error {
 	if s.Key == "" && len(s.targets) > 0 && site.IsKey(cmp.Or(inherited...)) {
 		s.Key, s.isKeyInherited = inherited[0], true
 	}
-	if keyinput.IsPipe(s.Key) || s.hasTarget(func(a site.Address) bool { return keyinput.IsPipe(a.Key) }) {
+	if encrypted.IsPipe(s.Key) || s.hasTarget(func(a site.Address) bool { return encrypted.IsPipe(a.Key) }) {
 		return fault.New(fault.Usage, "init: the configuration needs a key file; a pipe serves only one command").
 			Remedy("store the key in a file that only the user of the backups can read, and give its path")
 	}

@@ -9,7 +9,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/internal/health/siterecord"
+	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/internal/sys/timezone"
 )
 

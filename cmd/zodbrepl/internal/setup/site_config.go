@@ -13,7 +13,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
-	"zodbrepl/internal/zodb/zconfig"
+	"zodbrepl/internal/zconfig"
 )
 
 // siteConfig is a zeo.conf or a zope.conf.

@@ -7,11 +7,10 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/health/auditstate"
-	"zodbrepl/internal/repo/hintfacts"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport/encrypted"
@@ -132,7 +131,7 @@ func (d Database) remembered(a Address, data string) (s, former Settings) {
 // must confirm the note in the directory, which others may write.
 func shipperOf(target Address) (Address, []Address) {
 	ctx := context.Background()
-	note, _ := hintfacts.ReadSource(ctx, backend.Dir(target.Local()))
+	note, _ := hints.ReadSource(ctx, backend.Dir(target.Local()))
 	repo := Parse(note.Repository)
 	if repo.Local() != "" {
 		if all := ParseAll(hints.Targets(ctx, backend.Dir(repo.Local()))); slices.ContainsFunc(all, target.Is) {

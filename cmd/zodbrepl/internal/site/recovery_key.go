@@ -10,7 +10,6 @@ import (
 	"syscall"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/transport/encrypted"
 )
@@ -61,9 +60,9 @@ func KeepKey(config, keyFile string, owner fs.FileInfo) (path string, err error)
 		return "", fault.New(fault.Usage, "%s is a writer.key, which cannot decrypt the backups", keyFile).
 			Remedy("give recovery.key")
 	}
-	text, isPipe, err := keyinput.FromPipe(keyFile)
+	text, isPipe, err := encrypted.FromPipe(keyFile)
 	if !isPipe {
-		text, err = durable.ReadFile(keyFile, keyinput.MaxKey)
+		text, err = durable.ReadFile(keyFile, encrypted.MaxKey)
 	}
 	if err != nil {
 		return "", err

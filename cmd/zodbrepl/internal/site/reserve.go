@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"zodbrepl/internal/health/reserve"
+	"zodbrepl/incremental/copies/reserve"
 	"zodbrepl/internal/text/units"
 )
 

@@ -3,10 +3,10 @@ package ui
 import (
 	"fmt"
 
-	"zodbrepl/internal/browse"
-	"zodbrepl/internal/browse/timeline"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/timeline"
 )
 
 // StepProgress shows a bar for each long step of a command, and lines between the bars.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/repo/keyinput"
+	"zodbrepl/transport/encrypted"
 )
 
 // Word is the only argument of a child that is to call Serve.
@@ -127,7 +127,7 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err := json.NewDecoder(in).Decode(&r); err != nil {
 		return err
 	}
-	keyinput.Receive(KeyPath)
+	encrypted.Receive(KeyPath)
 
 	var mu sync.Mutex
 	var told time.Time

@@ -12,14 +12,14 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/health/siterecord"
-	"zodbrepl/internal/repo/accesskey"
-	"zodbrepl/internal/repo/catalog"
 	"zodbrepl/restore"
 	"zodbrepl/transport"
+	"zodbrepl/transport/s3/accesskey"
 )
 
 // Target is a target with all that a child needs to open it.

@@ -1,0 +1,34 @@
+package backend
+
+import (
+	"context"
+)
+
+// OldVersions says what a store does with the data of a removed file. Hints store these values. "": it is not known.
+type OldVersions string
+
+// The answers of Versioned.AskOldVersions.
+const (
+	VersioningOff OldVersions = "off"
+	RuleExpires   OldVersions = "expire"       // a lifecycle rule removes them
+	NoRule        OldVersions = "stay"         // the bucket has no such rule
+	RulesDenied   OldVersions = "rules denied" // the account may not read the lifecycle rules
+	RulesNotShown OldVersions = "rules hidden" // the store shows no lifecycle rules
+)
+
+// Versioned is a bucket that may keep the old versions of removed files.
+type Versioned interface {
+	// AskOldVersions sends one or two requests. It fails only if the store gives no lasting answer.
+	AskOldVersions(ctx context.Context) (OldVersions, error)
+	// Prefix is the beginning of all keys of the place.
+	Prefix() string
+}
+
+// VersionsOf returns the bucket of a place whose answers so far have shown versions, and nil for any other. It sends
+// no request.
+func VersionsOf(src Source) Versioned {
+	if bucket := BucketOf(src); bucket != nil {
+		return bucket.Versions()
+	}
+	return nil
+}

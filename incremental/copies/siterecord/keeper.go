@@ -1,0 +1,183 @@
+package siterecord
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
+)
+
+// checkEvery is how often a live backup checks whether the record is due, and retries a failure.
+const checkEvery = 20 * time.Second
+
+// Keeper writes the record of one target on the master. A failure to write it fails no backup.
+type Keeper struct {
+	Repository backend.Dir
+	Name       string        // of the target, the same for every spelling
+	Target     backend.Place // it is not used unless the record is due
+	Policy     func() (Policy, error)
+	Log        *slog.Logger
+	HintLock   *sync.Mutex // the same for all targets of a command, because their keepers share a hint
+}
+
+// AfterShipment renews the record if it is due. The target must have everything.
+func (k Keeper) AfterShipment(ctx context.Context) {
+	k.renew(ctx, lastWritten(ctx, k.Repository, k.Name), occasion{isShipped: true})
+}
+
+// Run renews the record for a live backup until ctx ends, also during the hours of a full backup. shipped receives a
+// value after each shipment that has succeeded.
+func (k Keeper) Run(ctx context.Context, shipped <-chan struct{}) {
+	tick := time.NewTicker(min(checkEvery, RenewEvery))
+	defer tick.Stop()
+	var last record
+	for {
+		o := occasion{isLive: true}
+		select {
+		case <-ctx.Done():
+			return
+		case <-shipped:
+			o.isShipped = true
+		case <-tick.C:
+		}
+		last = k.renew(ctx, last, o)
+	}
+}
+
+// occasion is why a record is renewed.
+type occasion struct {
+	isLive    bool
+	isShipped bool // the target has just accepted this master's history
+}
+
+// renew writes the record unless the last one is recent and says the same. It returns the one that is the last now.
+func (k Keeper) renew(ctx context.Context, last record, o occasion) record {
+	now, _ := clock.Now() // the command has failed without it
+	policy, err := k.Policy()
+	if err != nil { // an invalid configuration must not make a running master look dead
+		if last.Format == 0 {
+			return last
+		}
+		policy = Policy{Prunes: last.Prunes, TimeZone: last.TimeZone}
+		policy.Keep, _ = last.Keep.parse()
+	}
+	next := record{Format: format, Seen: now.UTC().Truncate(time.Second), IsLive: o.isLive, settings: policy.stored()}
+	isSame := next.IsLive == last.IsLive && next.TimeZone == last.TimeZone && next.hasSameRetention(last.settings)
+	if isSame && next.Seen.Sub(last.Seen).Abs() < RenewEvery {
+		return last
+	}
+
+	next, isWritten, err := k.write(ctx, next, o)
+	switch {
+	case ctx.Err() != nil:
+	case isWritten:
+		k.remember(ctx, func(h *hints.Hint) {
+			hints.SetSiteRecord(h, k.Name, next.encode())
+			hints.Warnings(h).IsNewReason(k.topic(), "")
+		})
+		return next
+	case err != nil && o.isShipped && !errors.Is(err, fault.Unreachable):
+		k.remember(ctx, func(h *hints.Hint) {
+			h.WarnOf(k.Log, k.topic(), err, "cannot record the retention policy in the target", "target", k.Target)
+		})
+	case err != nil: // the shipments report an outage
+		k.Log.Debug("cannot renew the site's record; retrying", "target", k.Target, "err", err)
+	}
+	return last
+}
+
+func (k Keeper) topic() string { return "unrecorded in " + k.Name }
+
+// write completes a record and stores it, if this host is the target's master.
+func (k Keeper) write(ctx context.Context, next record, o occasion) (_ record, isWritten bool, err error) {
+	host, err := nodename.Get()
+	if err != nil {
+		return next, false, err
+	}
+	next.master, err = masterOf(ctx, k.Repository)
+	if err != nil || next.Host != history.Printable(host) { // a standby may pass a repository on
+		return next, false, err
+	}
+	old, _, err := read(ctx, k.Target)
+	if err != nil {
+		return next, false, err
+	}
+
+	switch {
+	case old.Lineage == next.Lineage && old.Epoch > next.Epoch:
+		return next, false, nil
+	case !o.isShipped && old.master != next.master:
+		return next, false, nil
+	case !o.isLive && old.IsLive && old.master == next.master && next.Seen.Sub(old.Seen).Abs() < Silence:
+		if isLive, _ := repository.IsLive(k.Repository); isLive { // this command runs beside it
+			return next, false, nil
+		}
+	}
+	next.Inherited = old.inheritedBy(next.master, next.settings)
+	err = backend.WriteFile(ctx, k.Target, fileName, next.encode())
+	return next, err == nil, err
+}
+
+// masterOf returns who has written the newest entry of a local repository.
+func masterOf(ctx context.Context, repo backend.Dir) (master, error) {
+	sight := repository.ReadLog(repo).Sight(ctx, history.Line{}, hints.Own(ctx, repo).Log)
+	return masterIn(sight), sight.Err
+}
+
+func masterIn(s history.Sight) master {
+	if len(s.Epochs) == 0 {
+		return master{}
+	}
+	newest := s.Epochs[len(s.Epochs)-1]
+	return master{Lineage: s.Lineage, Epoch: newest.Head.Epoch, Host: newest.Host}
+}
+
+func (k Keeper) remember(ctx context.Context, change func(*hints.Hint)) {
+	k.HintLock.Lock()
+	defer k.HintLock.Unlock()
+	h := hints.Read(ctx, k.Repository, hints.PruneHint)
+	change(&h)
+	_ = hints.Write(ctx, k.Repository, hints.PruneHint, h) // without it, the next run writes the record again
+}
+
+func lastWritten(ctx context.Context, repo backend.Dir, name string) record {
+	r, _ := decode(hints.SiteRecord(hints.Read(ctx, repo, hints.PruneHint), name))
+	return r
+}
+
+// Extend returns the policy by which the master of a repository may prune a target unattended: its own, and the longer
+// rules that it has inherited. It reads the target, so it does not depend on a Keeper's progress.
+func Extend(ctx context.Context, repo backend.Dir, target backend.Source, own retention.Keep) (retention.Keep, error) {
+	old, ok, err := read(ctx, target)
+	if err != nil || !ok {
+		return own, err
+	}
+	m, err := masterOf(ctx, repo)
+	if err != nil {
+		return own, err
+	}
+	next := record{settings: Policy{Keep: own, Prunes: true}.stored()}
+	next.Inherited = old.inheritedBy(m, next.settings)
+	return next.retained().parse()
+}
+
+// Inherited returns the inherited rules by which this host prunes the target with a name, as of its last record
+// there. It reads only the repository.
+func Inherited(ctx context.Context, repo backend.Dir, name string) retention.Keep {
+	r := lastWritten(ctx, repo, name)
+	if !r.Prunes {
+		return retention.Keep{}
+	}
+	k, _ := r.Inherited.parse() // decode has checked them
+	return k
+}

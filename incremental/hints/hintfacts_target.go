@@ -1,0 +1,126 @@
+package hints
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
+	"zodbrepl/internal/fault"
+)
+
+// The keys in the hint about a target, and their values.
+const (
+	keyWantsPatches = "patches"                    // "yes"
+	keyKeep         = "keep"                       // "?", then the keep options of its URL
+	keyDamage       = "forwarded damage"           // a finding.Kind
+	keyCopyDamage   = "forwarded damage of copies" // an epoch
+	keyVersion      = "forwarded version"          // a hash
+	keyProvenAt     = "exclusive"                  // a time in RFC 3339
+	keyOtherHistory = "another history"            // a history.Rule
+	keySourceNoted  = "shipped-from"               // the first entry of an epoch, then the path of Data.fs
+	keySeenStandbys = "seen standbys"              // JSON, which package roster defines
+)
+
+// Warnings returns the tracker of the warnings in a hint, for a caller that logs them itself. It is not for facts.
+func Warnings(h *Hint) *fault.Tracker { return (*fault.Tracker)(&h.Told) }
+
+// WantsPatches reports whether the target had opted in to patches at its last shipment.
+func WantsPatches(h Hint) bool { return h.Told[keyWantsPatches] != "" }
+
+// SetWantsPatches records whether the target has opted in to patches.
+func SetWantsPatches(h *Hint, wants bool) {
+	value := ""
+	if wants {
+		value = "yes"
+	}
+	h.SetReason(keyWantsPatches, value)
+}
+
+// KeepOptions returns the keep options of the URL of the last shipment, as a query. isKnown is false if no shipment
+// has recorded them.
+func KeepOptions(h Hint) (query string, isKnown bool) {
+	return strings.CutPrefix(h.Told[keyKeep], "?")
+}
+
+// SetKeepOptions records the keep options of the URL of the target. retire needs them when that URL is gone.
+func SetKeepOptions(h *Hint, url string) {
+	_, query, _ := strings.Cut(url, "?")
+	isOther := func(option string) bool { return !strings.HasPrefix(option, "keep-") }
+	h.SetReason(keyKeep, "?"+strings.Join(slices.DeleteFunc(strings.Split(query, "&"), isOther), "&"))
+}
+
+// SeenStandbys returns what the last shipment has recorded of the statuses in the target, or "".
+func SeenStandbys(h Hint) string { return h.Told[keySeenStandbys] }
+
+// SetSeenStandbys records the statuses in the target. They can end the older statuses in other copies.
+func SetSeenStandbys(h *Hint, encoded string) { h.SetReason(keySeenStandbys, encoded) }
+
+// ForwardedDamage returns the damage of the database that was last reported to the target, or "".
+func ForwardedDamage(h Hint) finding.Kind { return finding.Kind(h.Told[keyDamage]) }
+
+// SetForwardedDamage records the damage of the database that was reported to the target; "" means none.
+func SetForwardedDamage(h *Hint, kind finding.Kind) { h.SetReason(keyDamage, string(kind)) }
+
+// CopyDamage is a report to a target about the other copies. The epoch counts only if one of them is damaged.
+type CopyDamage struct {
+	IsDamaged bool
+	Epoch     int
+}
+
+func (d CopyDamage) value() string {
+	if !d.IsDamaged {
+		return ""
+	}
+	return strconv.Itoa(d.Epoch)
+}
+
+// IsCopyDamageForwarded reports whether d is the last report about other copies that the target got.
+func IsCopyDamageForwarded(h Hint, d CopyDamage) bool {
+	return h.Told[keyCopyDamage] == d.value()
+}
+
+// SetCopyDamageForwarded records that the target got a report about other copies.
+func SetCopyDamageForwarded(h *Hint, d CopyDamage) { h.SetReason(keyCopyDamage, d.value()) }
+
+// ForwardedVersion identifies the details of the damage that was last reported to the target; "": there was none.
+func ForwardedVersion(h Hint) string { return h.Told[keyVersion] }
+
+// SetForwardedVersion records the details of the damage that was reported to the target.
+func SetForwardedVersion(h *Hint, version string) { h.SetReason(keyVersion, version) }
+
+// ExclusiveProvenAt returns when the exclusive creation of a bucket was last verified, or the zero time.
+func ExclusiveProvenAt(h Hint) time.Time {
+	at, _ := time.Parse(time.RFC3339, h.Told[keyProvenAt])
+	return at
+}
+
+// SetExclusiveProvenAt records, to the second, when the exclusive creation of a bucket was verified.
+func SetExclusiveProvenAt(h *Hint, at time.Time) {
+	h.SetReason(keyProvenAt, at.UTC().Format(time.RFC3339))
+}
+
+// HasOtherHistory reports whether a shipment has found another history in the target, and none has succeeded since.
+func HasOtherHistory(h Hint) bool { return h.Told[keyOtherHistory] != "" }
+
+// SetOtherHistory records the rule by which a shipment has refused the history of the target.
+func SetOtherHistory(h *Hint, rule history.Rule) { h.SetReason(keyOtherHistory, string(rule)) }
+
+// ClearOtherHistory records that the target has the history of the repository.
+func ClearOtherHistory(h *Hint) { h.SetReason(keyOtherHistory, "") }
+
+// IsSourceNoted reports whether the target got its Source note in this epoch and for this Data.fs.
+func IsSourceNoted(h Hint, epoch int, data string) bool {
+	return h.Told[keySourceNoted] == sourceNotedValue(epoch, data)
+}
+
+// SetSourceNoted records that the target got its Source note in this epoch and for this Data.fs.
+func SetSourceNoted(h *Hint, epoch int, data string) {
+	h.SetReason(keySourceNoted, sourceNotedValue(epoch, data))
+}
+
+func sourceNotedValue(epoch int, data string) string {
+	return history.Name{Epoch: epoch}.String() + data
+}
