@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/readtest"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/testing/readtest"
 	"zodbrepl/internal/testing/testkit"
 )
 

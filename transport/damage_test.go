@@ -11,11 +11,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/readtest"
 	"zodbrepl/incremental/copies/damagereport"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/internal/testing/readtest"
 )
 
 func TestAPruneOnAnotherHostKnowsOfTheMastersDamage(t *testing.T) {

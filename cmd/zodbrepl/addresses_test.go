@@ -39,7 +39,8 @@ var tableHosts = []tableHost{
 }
 
 var tableLines = []string{
-	"backup", "backup -f @/Data.fs -r @/own --target @/new", "ship", "ship --target @/new", "ship -r @/own --target @/t",
+	"backup", "backup -f @/Data.fs -r @/own --target @/new", "ship", "ship --target @/new",
+	"ship -r @/own --target @/t",
 	"ship -r @/other --target s3://b/p", "ship --target file://@/t?key=@/url.key", "handover", "watch",
 	"watch -f @/Data.fs --from @/f", "promote -f @/Data.fs", "rejoin", "status", "status -r @/t",
 	"check -f @/Data.fs -r @/other --target @/t", "recover -o @/out", "recover -r @/t -o @/out", "list -r @/own",

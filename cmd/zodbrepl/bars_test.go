@@ -88,8 +88,8 @@ func TestShipShowsABarForEachTargetAtATerminal(t *testing.T) {
 	require.NoError(t, os.Mkdir(there, 0o755))
 	tty, shown := terminal(t)
 	// Slow enough for a bar to be drawn.
-	code := run([]string{"zodbrepl", "ship", "-r", "repo", "--target", p.url(), "--target", there, "--limit-rate", "2M", "-v"},
-		&bytes.Buffer{}, tty)
+	code := run([]string{"zodbrepl", "ship", "-r", "repo", "--target", p.url(), "--target", there,
+		"--limit-rate", "2M", "-v"}, &bytes.Buffer{}, tty)
 	text := shown()
 	require.Zero(t, code, text)
 	for _, target := range []string{p.url(), there} {

@@ -143,7 +143,8 @@ func TestImmutablePolicyAllowsAllWork(t *testing.T) {
 			s.upload(2, "second")
 			for _, line := range []string{"backup --full A -r repo --target WRITE",
 				"watch --once B --from SPARE --node-name b",
-				"ship -r repo --target WRITE&keep-last=1 --prune-targets", "verify -r READ", "drill -r READ --scratch out",
+				"ship -r repo --target WRITE&keep-last=1 --prune-targets", "verify -r READ",
+				"drill -r READ --scratch out",
 				"check A -r repo --target WRITE"} {
 				s.run(0, line)
 			}

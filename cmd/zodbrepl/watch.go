@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"time"
@@ -14,10 +15,13 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/copies/audit"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify/hook"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 )
@@ -224,5 +228,22 @@ func printWatch(w io.Writer, r standby.WatchResult) {
 		at.Position, at.LastTID, ui.TimeText(at.LastTID.Time()))
 	if r.TookOver {
 		plain.Fprintf(w, "the master has handed over: this node is the master now, in epoch %d\n", r.State.Epoch())
+	}
+}
+
+// auditBlobs takes a turn of the audit of a standby's blob directory, if one is due. It has its own connection.
+func (o *watchOptions) auditBlobs(ctx context.Context, data string, log *slog.Logger) {
+	st, _, err := node.ReadState(data)
+	if err != nil || st.Role != node.Standby || st.Blobs == nil || !st.Blobs.Whole {
+		return // the condition of the standby reports that
+	}
+	live := audit.Live{Data: data, Blobs: st.Blobs.Directory, Records: auditstate.OfStandby(data), IsStandby: true,
+		IsBeside: !o.once, Log: log}
+	if !live.IsDue(ctx) {
+		return
+	}
+	if place, err := o.Open(o.From, log); err == nil {
+		defer place.Close()
+		live.Turn(ctx, place, st.Applied.Entry)
 	}
 }

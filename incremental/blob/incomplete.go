@@ -10,11 +10,8 @@ import (
 	"zodbrepl/internal/sys/durable"
 )
 
-// This file owns the mark that a blob directory has while recover fills it anew, or restores blobs for a
-// Data.fs that exists, and after an interruption. The blobs that such a directory is missing are not lost, and nobody
-// may say so.
-
-// IncompletePath returns the path of the mark of a blob directory.
+// IncompletePath returns the path of the mark that a blob directory has while recover restores blobs into it, and after
+// an interruption. The blobs that are missing in a marked directory must not be reported as lost.
 func IncompletePath(dir string) string { return filepath.Join(dir, ".zodbrepl-incomplete") }
 
 // MarkIncomplete marks a blob directory, durably.
@@ -23,8 +20,8 @@ func MarkIncomplete(dir string) error { return durable.WritePublic(IncompletePat
 // ClearIncomplete removes the mark, if there is one.
 func ClearIncomplete(dir string) error { return durable.Remove(IncompletePath(dir)) }
 
-// CheckComplete returns an error of kind fault.Corrupt if a blob directory has the mark. Any other error is that of reading
-// the directory.
+// CheckComplete returns an error of kind fault.Corrupt if a blob directory has the mark. Any other error is that of
+// reading the directory.
 func CheckComplete(dir string) error {
 	_, err := os.Lstat(IncompletePath(dir))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -16,7 +16,7 @@
 //
 // Without Data.fs.old, a rollback passes for a pack if each object of the lost transactions was written again or is
 // gone. The same commits and pack without the rollback give the same bytes. So where the log shows that the history
-// went on without a commit, no pack explains it: see [Recoveries.FindLoss], and package forks for a known epoch.
+// went on without a commit, no pack explains it: see [Recoveries.FindLoss], and history.LeftBehind for a known epoch.
 //
 // # Targets
 //

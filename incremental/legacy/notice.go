@@ -129,3 +129,11 @@ func notANotice(src backend.Source, name string, err error) error {
 		Because(err).Remedy("restore the file from another copy of the repository\n" +
 		"if you are sure that no other host was promoted, move the file to another directory")
 }
+
+// MayBeOvertaken reports whether the fence of a repository shows a later epoch, or cannot be read. Then only a listing
+// of the log shows its end.
+func MayBeOvertaken(ctx context.Context, src backend.Source, epoch int) bool {
+	var there fence
+	err := readNotice(ctx, src, fenceName, &there)
+	return !errors.Is(err, fs.ErrNotExist) && (err != nil || there.Epoch > epoch)
+}

@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/backend/dirlimit"
+	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/internal/fault"
@@ -268,3 +269,12 @@ func await(ctx context.Context, pause time.Duration, take func() (*backend.Lock,
 
 // TryLock reports whether this account could take the lock of the repository in dir now, and changes nothing.
 func TryLock(dir backend.Dir) error { return dir.TryLock(layout.LockName) }
+
+// Families returns the families of codecs in the repository, each with the name of one stored file.
+func (r *Repository) Families() map[codec.Family]string {
+	found := make(map[codec.Family]string)
+	for _, f := range r.files {
+		found[f.Family()] = f.File
+	}
+	return found
+}

@@ -3,6 +3,8 @@ package repository
 import (
 	"context"
 	"errors"
+	"net/url"
+	"path/filepath"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -56,4 +58,15 @@ func (b *firstBytes) Write(p []byte) (int, error) {
 		return n, streams.ErrEnough
 	}
 	return n, nil
+}
+
+// DirectoryOf returns the directory of a repository on this host, also of an encrypted one; "" for any other.
+func DirectoryOf(src backend.Source) string {
+	if filepath.IsAbs(src.String()) {
+		return src.String()
+	}
+	if u, err := url.Parse(src.String()); err == nil && u.Scheme == "file" {
+		return u.Path
+	}
+	return ""
 }

@@ -10,7 +10,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
-	"zodbrepl/internal/testing/readtest"
+	"zodbrepl/incremental/backend/readtest"
 	"zodbrepl/restore/diff"
 )
 

@@ -21,15 +21,11 @@ import (
 	"zodbrepl/restore/node"
 )
 
-// This file finds the transactions that a promotion has left in the repository that the node followed.
+// Abandoned transactions are those that a promotion has left in the repository that the node followed.
 //
-// A promotion that cannot show that it has applied everything calls Suspect, before the state records it. That mark
-// stays until the repository can be read: then it becomes a finding, or is removed once nothing was left and the
-// old master can add nothing.
-//
-//	result, err := abandoned.Examine(ctx, data, state, source)
-//	...
-//	result.Keep(ctx, log)
+// A promotion that cannot show that it has applied everything calls SuspectAbandoned, before the state records it.
+// That mark stays until FindAbandoned can read the repository: then it becomes a finding, or is removed once nothing
+// was left and the old master can add nothing.
 
 // SuspectAbandoned records durably that the promotion of a Data.fs may leave transactions in the repository.
 func SuspectAbandoned(data string) error {

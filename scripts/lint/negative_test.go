@@ -83,7 +83,7 @@ func productLiterals(t *testing.T) string {
 	var all []string
 	for _, file := range files {
 		name := strings.TrimPrefix(productPositions.File(file.Pos()).Name(), "../../")
-		if !matchesAny(testOnly, path.Dir(name)) {
+		if !isTestOnly(path.Dir(name)) {
 			all = append(all, stringsIn(file, nil)...)
 		}
 	}

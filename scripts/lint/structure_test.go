@@ -2,7 +2,6 @@ package lint
 
 import (
 	"go/ast"
-	"go/parser"
 	"go/token"
 	"go/types"
 	"path/filepath"
@@ -19,50 +18,6 @@ func qualifiedNames(t *testing.T, visit func(file, name string)) {
 	productNodes(t, func(at token.Position, s *ast.SelectorExpr) {
 		visit(strings.TrimPrefix(at.Filename, "../../"), types.ExprString(s))
 	})
-}
-
-// The names in a compat.go exist for other programs, which were written against a release.
-func TestOwnCodeUsesNoNameOfACompatFile(t *testing.T) {
-	released := map[string]bool{"node.Pause": true}
-	paths, err := filepath.Glob("../../*/compat*.go")
-	require.NoError(t, err)
-	for _, path := range paths {
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
-		require.NoError(t, err)
-		pkg := file.Name.Name
-		for n := range ast.Preorder(file) {
-			switch n := n.(type) {
-			case *ast.FuncDecl:
-				released[pkg+"."+n.Name.Name] = released[pkg+"."+n.Name.Name] || n.Recv == nil
-			case *ast.TypeSpec:
-				released[pkg+"."+n.Name.Name] = true
-			case *ast.ValueSpec:
-				released[pkg+"."+n.Names[0].Name] = true
-			}
-		}
-	}
-	require.True(t, released["incremental.Place"] && released["transport.Open"])
-	qualifiedNames(t, func(file, name string) {
-		if released[name] {
-			t.Errorf("%s: %s is only kept for other programs", file, name)
-		}
-	})
-}
-
-func TestRecoveryDoesNotDependOnTheStandby(t *testing.T) {
-	paths, err := filepath.Glob("../../restore/*.go")
-	require.NoError(t, err)
-	for _, path := range paths {
-		if strings.HasSuffix(path, "_test.go") || filepath.Base(path) == "compat.go" {
-			continue
-		}
-		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
-		require.NoError(t, err)
-		for _, spec := range file.Imports {
-			imported := strings.TrimPrefix(strings.Trim(spec.Path.Value, `"`), "zodbrepl/")
-			require.NotContains(t, strings.Fields(onlyForCompat), imported, path)
-		}
-	}
 }
 
 // A command receives its options in a struct and returns its result. It never runs another command line.
@@ -104,7 +59,7 @@ func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
 	})
 }
 
-// Hint.Told stores facts beside the warnings that were given. Only hintfacts knows their keys and their encoding.
+// Hint.Told stores facts beside the warnings that were given. Only package hints knows their keys and their encoding.
 func TestFactsInAHintAreReadThroughAccessors(t *testing.T) {
 	productNodes(t, func(at token.Position, index *ast.IndexExpr) {
 		dir := filepath.Dir(strings.TrimPrefix(at.Filename, "../../"))

@@ -42,7 +42,7 @@ func TestTheDrawnTreeIsTheRealOne(t *testing.T) {
 	missing := map[string]bool{}
 	productNodes(t, func(at token.Position, _ *ast.File) {
 		for dir := path.Dir(strings.TrimPrefix(at.Filename, "../../")); dir != "."; dir = path.Dir(dir) {
-			if parents[path.Dir(dir)] && path.Base(dir) != "internal" && !matchesAny(testOnly, dir) {
+			if parents[path.Dir(dir)] && path.Base(dir) != "internal" && !isTestOnly(dir) {
 				missing[dir] = true
 			}
 		}

@@ -11,4 +11,11 @@
 //     fault.Corrupt, also in List for a file that counts by its name alone. An error of the inner place is unchanged.
 //   - A plain target, another key and a missing marker are fault.Usage, before anything is written.
 //   - No identity and no recipient is stored in the target, or appears in a message.
+//
+// A key may come from a pipe, which can be read once, although a command opens its targets many times. Only [Receive]
+// reads a pipe, and a command calls it for the keys that it was given. A path that a hint or a state remembers from
+// another process is never awaited: /dev/stdin is something else by then, and may never end.
+//
+// A typing error can make the option key part of the name of a target, as in s3://bucket/site;key=writer.key. Such a
+// target would get plain text, so [RefuseStray] refuses to begin it.
 package encrypted

@@ -10,9 +10,9 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/backend/readtest"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/testing/readtest"
 )
 
 func TestNoWrongBitReachesTheJournalOrItsBoundary(t *testing.T) {

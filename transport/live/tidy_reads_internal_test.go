@@ -11,9 +11,9 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/readtest"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
-	"zodbrepl/internal/testing/readtest"
 )
 
 func TestNoFailedReadLosesAJournalWithTheOnlyCopyOfACommit(t *testing.T) {

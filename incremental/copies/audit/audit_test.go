@@ -19,6 +19,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/backend/readtest"
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/copies/audit"
 	"zodbrepl/incremental/copies/auditstate"
@@ -29,7 +30,6 @@ import (
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
-	"zodbrepl/internal/testing/readtest"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/repair"
 	"zodbrepl/restore/restoretest"

@@ -37,7 +37,7 @@ type Chain struct {
 type Copy struct {
 	Chains []Chain
 	Policy Policy
-	// GivenUp are the entries that prunes have given up there, sorted. See package marks.
+	// GivenUp are the entries that prunes have given up there, sorted. See repository.GivenUpRanges.
 	GivenUp []history.Range
 	// From is the entry from which the copy is owed chains, if neither Chains nor GivenUp reach that far back.
 	From history.Name

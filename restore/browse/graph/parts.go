@@ -301,3 +301,6 @@ func (v View) parseLeads(r Record, key leadsKey) (*leads, error) {
 	}
 	return l, nil
 }
+
+// Has reports whether an object is the item, or one of the parts that were found so far.
+func (p *Parts) Has(oid filestorage.OID) bool { return p.isOwn[oid] }

@@ -11,7 +11,7 @@ import (
 	"zodbrepl/incremental/history"
 )
 
-// This file tells the two kinds of marks in pruned/ apart. A reader of the log ignores the entries of both.
+// The directory pruned/ has two kinds of marks. A reader of the log ignores the entries of both.
 //
 //	kind       written by                                          content     the audit
 //	given up   a prune                                             none        leaves those chains away
@@ -104,8 +104,8 @@ func GiveUp(ctx context.Context, repo *Repository, place backend.Place, entries 
 	return err
 }
 
-// LiftMarks ends the marks of some entries. Each mark that has others too is first replaced by marks for those, so a crash
-// leaves none of them unmarked. repo is the copy as it was read.
+// LiftMarks ends the marks of some entries. Each mark that has others too is first replaced by marks for those, so a
+// crash leaves none of them unmarked. repo is the copy as it was read.
 func LiftMarks(ctx context.Context, repo *Repository, place backend.Place, entries history.Range) error {
 	all, err := read(ctx, place)
 	if err != nil {

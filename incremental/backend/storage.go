@@ -9,8 +9,6 @@ import (
 	"zodbrepl/internal/sys/diskspace"
 )
 
-// This file reaches the storage below the encryption and the segments of an open place.
-
 // StorageOf returns the layer that has the files as they are stored.
 func StorageOf(place Place) Place {
 	if place != nil && place.Below() != nil {

@@ -5,9 +5,7 @@ import (
 	"sort"
 )
 
-// This file holds the ids of millions of blobs in little memory.
-
-// IDList is a list that takes 16 bytes for each blob. It never copies them, unlike a slice that grows.
+// IDList holds the ids of millions of blobs, in 16 bytes each. It never copies them, unlike a slice that grows.
 type IDList struct {
 	chunks []*[chunk]ID
 	n      int

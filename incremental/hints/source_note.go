@@ -9,18 +9,18 @@ import (
 
 const sourceHint = "shipped-from"
 
-// SourceNoteFile is the file of the Source note in a target.
+// SourceNoteFile is the file of the SourceNote in a target.
 const SourceNoteFile = "hints/" + sourceHint
 
-// The keys in SourceFile.
+// The keys in SourceNoteFile.
 const (
 	keySourceRepository = "repository"
 	keySourceData       = "data"
 	keySourceTarget     = "target"
 )
 
-// SourceNote is the note that a shipment leaves in a target which is a plain directory. Its paths are those of the host
-// that ships.
+// SourceNote is the note that a shipment leaves in a target which is a plain directory. Its paths are those of the
+// host that ships.
 type SourceNote struct {
 	Repository string // from which the host ships
 	Data       string // the Data.fs that the host backs up

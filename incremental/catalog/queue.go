@@ -68,7 +68,27 @@ func (c *QueuedChain) isNewer(other *QueuedChain) bool {
 	return cmp.Or(cmp.Compare(c.Stamp, other.Stamp), c.lastEntry().Compare(other.lastEntry())) > 0
 }
 
-// Queue has the chains that a search has neither read nor skipped.
+// Queue decides which chain a search through the past of a database reads next.
+//
+// The chains of all copies come in one order, the newest first: after a failover and back, those of two copies
+// alternate. A pack keeps the transactions after its time, so chains overlap, and a search that needs each state only
+// once skips most of them:
+//
+//	file that was read                  |=========|
+//	skipped                          |=========|
+//	skipped                       |=========|
+//	read next                  |=========|
+//	                        |=========|
+//	                        ^ pack time ^ last transaction
+//
+// A chain is skipped only on this evidence:
+//
+//   - A file that was read has its last transaction, unpacked. So it has no transaction that a failover or a rollback
+//     has abandoned.
+//   - That file was packed to an earlier time, or an earlier chain of which the same is true was read successfully,
+//     and was packed to no later time.
+//
+// A chain whose ends have no log entries, as those of repozo, is always read. A Queue reads no repository.
 type Queue struct {
 	needs  *SearchNeeds
 	chains []*QueuedChain
@@ -134,7 +154,9 @@ func (q *Queue) isEnough(packedTo filestorage.TID) bool {
 func (q *Queue) Take(read *QueuedChain) {
 	q.isLinked = read.overlaps
 	i := slices.Index(q.chains, read)
-	newer := slices.DeleteFunc(slices.Clone(q.chains[:i]), func(c *QueuedChain) bool { return c.packedTo >= read.packedTo })
+	newer := slices.DeleteFunc(slices.Clone(q.chains[:i]), func(c *QueuedChain) bool {
+		return c.packedTo >= read.packedTo
+	})
 	q.chains = append(newer, q.chains[i+1:]...)
 }
 
@@ -206,7 +228,8 @@ func (q *Queue) Forecast() (chains int, size int64) {
 		}
 		isWithin := func(c *QueuedChain) bool { return read.packedTo < c.last && c.last <= read.last }
 		trial.reach(read.packedTo, read.last, isWithin)
-		trial.Drop(func(c *QueuedChain) bool { return isWithin(c) && c.packedTo == read.packedTo }) // read begins with it
+		// read begins with those that were packed to its time.
+		trial.Drop(func(c *QueuedChain) bool { return isWithin(c) && c.packedTo == read.packedTo })
 	}
 	return chains, size
 }

@@ -2,6 +2,8 @@ package hints
 
 import (
 	"time"
+
+	"zodbrepl/incremental/backend"
 )
 
 // The keys in the hints about the repository itself.
@@ -43,3 +45,30 @@ func TriedHealing(h Hint) string { return h.Told[keyTriedHealing] }
 
 // SetTriedHealing records that healing.
 func SetTriedHealing(h *Hint, healing string) { h.SetReason(keyTriedHealing, healing) }
+
+// PruneHint has what this host knows of the retention of each copy.
+const PruneHint = "prune"
+
+// keySiteRecord, followed by the name of a target, is a key in PruneHint.
+const keySiteRecord = "site record in "
+
+// SiteRecord returns the record that this host has last written to the target with a name.
+func SiteRecord(h Hint, name string) []byte { return []byte(h.Told[keySiteRecord+name]) }
+
+// SetSiteRecord remembers that record.
+func SetSiteRecord(h *Hint, name string, content []byte) {
+	h.SetReason(keySiteRecord+name, string(content))
+}
+
+// keyOldVersions, followed by the name of a bucket, is a key in the hint of the daily prunes.
+const keyOldVersions = "old versions of "
+
+// OldVersions returns the last answer of a bucket, or "" if it was never asked.
+func OldVersions(h Hint, bucket string) backend.OldVersions {
+	return backend.OldVersions(h.Told[keyOldVersions+bucket])
+}
+
+// SetOldVersions records the answer of a bucket.
+func SetOldVersions(h *Hint, bucket string, answer backend.OldVersions) {
+	h.SetReason(keyOldVersions+bucket, string(answer))
+}

@@ -7,10 +7,8 @@ import (
 	"zodbrepl/filestorage"
 )
 
-// This file has the rule of package continuity that a pack never brings back an older revision of an object.
-// It is apart from that package for the journals of a repository, which lies below it.
-
-// RevisionSet has the newest known revision of some objects, in 32 bytes each. The zero Set is empty.
+// RevisionSet has the newest known revision of some objects, in 32 bytes each. A pack never brings back an older
+// revision, so a file that has one as the current revision has lost a commit. The zero value is empty.
 type RevisionSet struct {
 	tids filestorage.Index // in place of positions
 }
