@@ -73,7 +73,7 @@ func (v *Values) setDatabase() (err error) {
 	of := site.Sources{Use: use, IsKeyTyped: c.IsKeyTyped, AreTargetsTyped: c.areTargetsTyped,
 		Options: site.Settings{Name: c.Storage, Data: c.Data, Blobs: c.Blobs, Key: c.Key,
 			Repository: site.Parse(c.Repository), From: site.Parse(c.From), Targets: site.ParseAll(targets)},
-		Environment: site.Of(env), File: file.Databases, Path: file.Path}
+		Environment: site.Of(env), File: file.Databases}
 	_, of.TargetsError = Setting{Name: "targets"}.variable()
 	key, _ := Setting{Name: "key"}.variable() // a command that uses it has refused a wrong one
 	of.EnvironmentKey = cmp.Or(key.Values...)

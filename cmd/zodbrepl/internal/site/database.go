@@ -96,9 +96,8 @@ type Sources struct {
 	EnvironmentKey string // also if the environment has no database
 	EnvMinFree     string // min-free in the environment
 	TargetsError   error  // why the targets in the environment are not known
-	// File returns the databases of the file at Path, also if it is turned off. It is called only if they matter.
+	// File returns the databases of the file, also if it is turned off. It is called only if they matter.
 	File func() ([]Settings, error)
-	Path string
 }
 
 // Database is the database of a run. Its Settings are the options of the command, with their keys.

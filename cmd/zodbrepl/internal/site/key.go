@@ -5,14 +5,10 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"regexp"
 	"slices"
 
-	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sys/durable"
-	"zodbrepl/internal/text/textfile"
 )
 
 // keyed gives an address the key that the settings have in their URL of it, if they have one there, or else another.
@@ -182,15 +178,6 @@ func (d Database) IsPlainByChoice(target Address) bool {
 	})
 }
 
-// mentionsKey reports whether a configuration that cannot be parsed may have a key.
-func mentionsKey(content []byte) bool {
-	return len(content) > 0 && regexp.MustCompile(`(?m)^([^#\n]*[ \t{,?&"'])?[Kk]ey["']?[ \t]*[:=]`).
-		MatchString(config.AsSeen(string(textfile.Decode(content))))
-}
-
-// maxFile is the greatest size of a configuration, in bytes.
-const maxFile = 1 << 20
-
 // shippedTo returns the database whose backups the command ships to a target. Paths on the command line turn the
 // configuration off, but not its encryption: what was once sent in plain text cannot be taken back.
 func (d Database) shippedTo(target Address) (found Settings, err error) {
@@ -198,12 +185,8 @@ func (d Database) shippedTo(target Address) (found Settings, err error) {
 		return d.Configured, nil
 	}
 	all, err := d.all()
-	if err != nil && d.Key == "" {
-		// Scripts of the releases ship without being able to read the file, but never to a bucket.
-		text, unread := durable.ReadFile(d.of.Path, maxFile)
-		if unread != nil && !errors.Is(unread, fs.ErrNotExist) && target.IsBucket || mentionsKey(text) {
-			return found, unknownKey(err)
-		}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && d.Key == "" {
+		return found, unknownKey(err)
 	}
 	isRepository := func(a Address) bool { return isSameDirectory(a.Dir, d.Repository.Dir) }
 	for _, s := range all {
