@@ -28,7 +28,6 @@ import (
 
 	"zodbrepl/incremental/codec"
 	"zodbrepl/internal/streams"
-	"zodbrepl/internal/streams/lanes"
 )
 
 const (
@@ -190,12 +189,7 @@ func reading(c codec.Codec, raw []byte, at int64, out *os.File) (time.Duration, 
 			return err
 		})
 	}
-	if tree := lanes.NewTree(int64(len(raw))); tree != nil {
-		tree.Write(raw)
-		tree.Close()
-	} else {
-		streams.SumPieces(raw)
-	}
+	streams.SumPieces(raw)
 	err := all.Wait()
 	return (processorTime() - began) / time.Duration(runtime.GOMAXPROCS(0)), err
 }
