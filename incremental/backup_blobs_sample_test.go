@@ -6,15 +6,27 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 )
 
-// problem returns what a monitor finds.
+// problem returns what a monitor finds in the sample of the blobs.
 func (w *blobWorld) problem() error {
 	w.t.Helper()
 	incs := incrementsOf(w.t, w.repo)
-	return FindBlobProblem(w.t.Context(), w.repo, *incs[len(incs)-1].Entry)
+	return hints.CheckSample(w.t.Context(), w.repo, *incs[len(incs)-1].Entry)
+}
+
+// findingIn returns the finding of a kind that a repository has recorded, or the zero Finding.
+func findingIn(t testing.TB, repo backend.Dir, kind finding.Kind) finding.Finding {
+	t.Helper()
+	record := hints.OpenFindings(t.Context(), "", repo)
+	require.NoError(t, record.Err())
+	f, _ := record.Get(kind)
+	return f
 }
 
 func TestABackupNoticesThatTheRepositoryHasLostItsBlobs(t *testing.T) {
@@ -53,9 +65,11 @@ func TestABackupThatFailsForMissingBlobsIsAProblemUntilOneIsMade(t *testing.T) {
 	for range 2 {
 		_, err := w.try(w.blobs)
 		require.ErrorIs(t, err, fault.Corrupt)
-		require.ErrorContains(t, w.problem(), err.Error())
-		require.Contains(t, fault.Next(w.problem()), "--skip-missing-blobs")
+		unsaved := findingIn(t, w.repo, finding.UnsavedBlobs).Err()
+		require.ErrorContains(t, unsaved, err.Error())
+		require.Contains(t, fault.Next(unsaved), "--skip-missing-blobs")
 	}
 	w.backup(w.blobs, func(o *BackupOptions) { o.Blobs.SkipMissing = true })
-	require.NoError(t, w.problem(), "a person has given it up")
+	require.Zero(t, findingIn(t, w.repo, finding.UnsavedBlobs), "a person has given it up")
+	require.NoError(t, w.problem())
 }

@@ -21,6 +21,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
@@ -637,11 +638,11 @@ func TestBlobsThatAreLeftOutAreMentionedOnceInEachRun(t *testing.T) {
 				w.backup(leave)
 				w.backup(leave, full)
 				require.Equal(t, 1, strings.Count(log.String(), "they are not backed up"), "%s: %s", action, &log)
-				require.True(t, LeavesBlobsOut(t.Context(), w.repo))
+				require.NotZero(t, findingIn(t, w.repo, finding.BlobsLeftOut))
 				w.grow(1)
 			}
 			require.Equal(t, "delta", w.backup(func(o *BackupOptions) { o.Blobs.None = true }).Action)
-			require.False(t, LeavesBlobsOut(t.Context(), w.repo))
+			require.Zero(t, findingIn(t, w.repo, finding.BlobsLeftOut))
 		})
 	}
 }

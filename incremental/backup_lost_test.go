@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 )
 
@@ -113,10 +114,10 @@ func TestAPackAfterARefusalExplainsNothing(t *testing.T) {
 	for range 2 {
 		_, err = w.try()
 		require.ErrorContains(t, err, "was replaced or rolled back")
-		require.NotZero(t, LastLost(t.Context(), w.repo))
+		require.NotZero(t, findingIn(t, w.repo, finding.LostTransactions).TID)
 	}
 	require.Equal(t, "full", w.backup(replaced).Action)
-	require.Zero(t, LastLost(t.Context(), w.repo))
+	require.Zero(t, findingIn(t, w.repo, finding.LostTransactions).TID)
 }
 
 func TestAPackedDataFsOfAnotherDatabaseIsNotBackedUp(t *testing.T) {

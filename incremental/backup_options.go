@@ -61,9 +61,8 @@ type BackupOptions struct {
 	// OtherCopies opens the copies that the run does not ship to, such as the repository that a promoted node has
 	// followed. They are read only for the chain that it has applied, and may be gone for good. nil: none.
 	OtherCopies func() []backend.Place
-	// Patches is asked after a pack whether the full backup is to have a patch, and why it must not have one now.
-	// nil: it has none.
-	Patches func(context.Context) (isWanted bool, obstacle string)
+	// Patches is asked after a pack whether the full backup is to have a patch. nil: it has none.
+	Patches func(context.Context) bool
 
 	Version  string           // of the program, for the entry
 	Now      func() time.Time // nil: the clock, or ZODBREPL_NOW

@@ -29,6 +29,4 @@
 //	hints        this host's cache and records of runs
 //	repository   reads a repository: names, chains, the log, journals
 //	backend      the storage interface and the local directory
-//
-// Their released names in this package are aliases and wrappers.
 package incremental

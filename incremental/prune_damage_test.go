@@ -85,7 +85,7 @@ func TestNothingIsPrunedWhileAFindingCannotBeRead(t *testing.T) {
 	writeFile(t, w.data+".zodbrepl-findings/damaged-objects.2.0.json", "{")
 	_, err := w.keepLast(1)
 	require.Contains(t, fault.Next(err), "--ignore-damage")
-	require.Error(t, retention.RemoveBefore(t.Context(), w.repo, incs[6], slog.New(slog.DiscardHandler)))
+	require.Error(t, retention.RemoveBefore(t.Context(), w.repo, incs[6], slog.New(slog.DiscardHandler), nil))
 	require.Len(t, moments(t, w.repo), 9)
 }
 

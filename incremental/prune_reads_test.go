@@ -79,7 +79,7 @@ func TestAFailedReadMakesAPruneRemoveNoMore(t *testing.T) {
 				return err
 			})
 			losesNoMore(t, w.repo, func(p backend.Place) error {
-				return retention.RemoveBefore(t.Context(), p, incs[2], slog.New(slog.DiscardHandler))
+				return retention.RemoveBefore(t.Context(), p, incs[2], slog.New(slog.DiscardHandler), nil)
 			})
 		})
 	}

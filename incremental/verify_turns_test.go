@@ -119,11 +119,11 @@ func TestARoundThatFindsAFaultProvesNothing(t *testing.T) {
 
 func TestDamageStaysKnownUntilAsMuchWasReadWithoutAFault(t *testing.T) {
 	w, incs, _ := turnsWorld(t)
-	check := func(o verify.Options) hints.Damage {
+	check := func(o verify.Options) finding.Finding {
 		t.Helper()
 		o.Local = w.repo
 		_, _ = verify.Repository(t.Context(), w.repo, o)
-		return FoundDamage(t.Context(), w.repo)
+		return findingIn(t, w.repo, finding.DamagedRepository)
 	}
 	whole, quick, limited := verify.Options{}, verify.Options{Quick: true}, verify.Options{MaxTime: 1}
 	require.Zero(t, check(whole))
@@ -143,17 +143,18 @@ func TestDamageStaysKnownUntilAsMuchWasReadWithoutAFault(t *testing.T) {
 	require.Zero(t, check(quick), "the size is right")
 	found := check(whole)
 	require.Contains(t, found.Problem, id.String())
-	require.NotEmpty(t, found.Next)
+	require.NotEmpty(t, fault.Next(found.Err()))
 	require.Equal(t, found, check(quick))
 	damage(string(content))
 	require.Equal(t, found, check(quick))
 	require.Equal(t, found, check(limited), "it has read one increment")
 	_, _, bad, _ := verifyTurns(t, w.repo)
 	require.Zero(t, bad)
-	require.Zero(t, FoundDamage(t.Context(), w.repo))
+	require.Zero(t, findingIn(t, w.repo, finding.DamagedRepository))
 
 	damage("")
-	require.True(t, check(quick).Quick)
+	require.NotZero(t, check(quick))
+	require.Less(t, check(quick).Depth, finding.Thorough)
 	damage(string(content))
 	require.Zero(t, check(quick))
 
@@ -179,7 +180,7 @@ func TestADamagedListIsAFaultAtAnyTurnAndHidesNoOtherBlob(t *testing.T) {
 	_, _, bad, last := verifyTurns(t, w.repo)
 	require.NotZero(t, bad, "the round had read that increment before")
 	require.Zero(t, last.Since)
-	require.Contains(t, FoundDamage(t.Context(), w.repo).Problem, list)
+	require.Contains(t, findingIn(t, w.repo, finding.DamagedRepository).Problem, list)
 
 	lost := blob.Store.Path(5, incs[5].Entry.Data.LastTID)
 	require.NoError(t, os.Remove(w.repo.Path(lost)))

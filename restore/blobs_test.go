@@ -18,6 +18,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
@@ -78,7 +79,7 @@ func (s *blobSite) recoverIn(ctx context.Context, change ...func(*restore.Recove
 }
 
 func at(tid filestorage.TID) func(*restore.RecoverOptions) {
-	return func(o *restore.RecoverOptions) { o.At = restore.MomentAt(tid) }
+	return func(o *restore.RecoverOptions) { o.At = catalog.MomentAt(tid) }
 }
 
 // blobFiles returns the names of the blobs in a directory.

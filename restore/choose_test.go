@@ -16,6 +16,7 @@ import (
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -373,7 +374,7 @@ func TestTransactionsThatAMomentLeavesOutAreNamed(t *testing.T) {
 			recovered := func(tid filestorage.TID) (size int, warnings string) {
 				var out, log bytes.Buffer
 				_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo, Stdout: &out,
-					At: restore.MomentAt(tid), Log: slog.New(slog.NewTextHandler(&log, nil))})
+					At: catalog.MomentAt(tid), Log: slog.New(slog.NewTextHandler(&log, nil))})
 				require.NoError(t, err)
 				return out.Len(), log.String()
 			}

@@ -1,5 +1,5 @@
 // Package restore recovers a Data.fs from a repository of increments ([Recover]), as of any backed-up transaction
-// ([Moment]). Package standby follows a repository continuously and promotes the result.
+// ([catalog.Moment]). Package standby follows a repository continuously and promotes the result.
 //
 // It promises:
 //

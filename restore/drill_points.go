@@ -24,15 +24,15 @@ func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) (err err
 	}
 	dir, remove, err := MakeScratch(d.Scratch, "drill")
 	if err != nil {
-		return failedTrial(Moment{}, err)
+		return failedTrial(catalog.Moment{}, err)
 	}
 	defer func() { err = errors.Join(err, remove()) }()
 	d.blobs = drilledBlobs{list: filepath.Join(dir, "verified")}
 	defer d.releaseIncrements()
 
-	newest, err := d.recover(ctx, dir, Moment{})
+	newest, err := d.recover(ctx, dir, catalog.Moment{})
 	if err != nil {
-		return failedTrial(Moment{}, err)
+		return failedTrial(catalog.Moment{}, err)
 	}
 	res.Moments = append(res.Moments, newest)
 	if d.Brief {
@@ -61,13 +61,13 @@ func (d *drill) recoverBoth(ctx context.Context, res *repository.Drill) (err err
 	}
 }
 
-func failedTrial(at Moment, err error) error {
+func failedTrial(at catalog.Moment, err error) error {
 	return fault.New(nil, "trial recovery of %s", at).Because(err).Keeping("the repository is unchanged")
 }
 
 // earlier returns a random recovery point before tid that is the end of an increment, and the zero Moment if there is
 // none. The catalog decides what is a recovery point. With an error, the moment is the one that could not be planned.
-func (d *drill) earlier(ctx context.Context, tid filestorage.TID) (Moment, error) {
+func (d *drill) earlier(ctx context.Context, tid filestorage.TID) (catalog.Moment, error) {
 	isNoEnd := func(inc repository.Increment) bool {
 		return inc.Entry == nil || inc.Entry.Data.Transactions == 0 || inc.Entry.Data.LastTID >= tid
 	}
@@ -79,17 +79,17 @@ func (d *drill) earlier(ctx context.Context, tid filestorage.TID) (Moment, error
 		chain, _ = d.first.Whole(ctx, chain) // Plan reports the error
 		ends := slices.DeleteFunc(slices.Clone(chain.Increments), isNoEnd)
 		for _, j := range rand.Perm(len(ends)) {
-			at := MomentAt(ends[j].Entry.Data.LastTID)
+			at := catalog.MomentAt(ends[j].Entry.Data.LastTID)
 			at.Named = true // after a rollback, several chains span a tid that only one of them has
 
 			plan, err := d.first.Plan(ctx, catalog.Request{At: at})
-			if errors.Is(err, ErrMomentMissing) || err == nil && isOfDamage(plan.Chain) {
+			if errors.Is(err, catalog.ErrMomentMissing) || err == nil && isOfDamage(plan.Chain) {
 				continue
 			}
 			return at, err
 		}
 	}
-	return Moment{}, nil
+	return catalog.Moment{}, nil
 }
 
 // isOfDamage reports whether a chain was made of a damaged Data.fs. That was reported when the chain was the newest.
@@ -99,7 +99,7 @@ func isOfDamage(chain []repository.Increment) bool {
 }
 
 // recover recovers a moment into a directory, checks the result, and removes it.
-func (d *drill) recover(ctx context.Context, dir string, at Moment) (m repository.DrilledMoment, err error) {
+func (d *drill) recover(ctx context.Context, dir string, at catalog.Moment) (m repository.DrilledMoment, err error) {
 	dataDir := filepath.Join(dir, "data")
 	if err := durable.MakeSubdir(dataDir, 0o700); err != nil {
 		return m, unusableScratch(dir, err)

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
@@ -21,7 +22,7 @@ func TestADryRunReadsOnlyTheIncrementOfItsMoment(t *testing.T) {
 	all, incs := moments(t, v.Bytes()), v.Increments()
 	dryRun := func(at filestorage.TID) (restore.RecoverResult, error) {
 		return restore.Recover(t.Context(),
-			restore.RecoverOptions{Source: v.Repo, At: restore.MomentAt(at), DryRun: true})
+			restore.RecoverOptions{Source: v.Repo, At: catalog.MomentAt(at), DryRun: true})
 	}
 	for i, m := range all {
 		for _, at := range []filestorage.TID{m.tid, m.tid + 1} {

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/restore"
 )
 
@@ -45,7 +46,7 @@ func Example() {
 	output := filepath.Join(dir, "recovered.fs")
 	res, err := restore.Recover(
 		ctx,
-		restore.RecoverOptions{Source: repository, Output: output, At: restore.MomentAt(moment)},
+		restore.RecoverOptions{Source: repository, Output: output, At: catalog.MomentAt(moment)},
 	)
 	fmt.Println(res.LastTID == moment, err)
 	got, _ := os.ReadFile(output)

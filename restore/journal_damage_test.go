@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
@@ -66,7 +67,7 @@ func TestADamagedJournalIsReported(t *testing.T) {
 			if c.kept > 0 {
 				require.Equal(t, last[c.kept], promoted.LastTID)
 				require.Contains(t, next, last[c.kept].String())
-				o.At = restore.MomentAt(last[c.kept])
+				o.At = catalog.MomentAt(last[c.kept])
 				_, err = restore.Recover(t.Context(), o)
 				require.NoError(t, err)
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
@@ -31,7 +32,7 @@ func TestARecoveryHasWhatTheJournalBrought(t *testing.T) {
 				require.True(t, ok)
 			}
 			out := filepath.Join(t.TempDir(), "Data.fs")
-			recoverTo := func(at restore.Moment) restore.RecoverResult {
+			recoverTo := func(at catalog.Moment) restore.RecoverResult {
 				o := restore.RecoverOptions{Source: p.Shipped, Output: out, At: at, DryRun: true}
 				told, err := restore.Recover(t.Context(), o)
 				require.NoError(t, err)
@@ -42,8 +43,8 @@ func TestARecoveryHasWhatTheJournalBrought(t *testing.T) {
 				require.Equal(t, res, told, "the dry run tells what the run does")
 				return res
 			}
-			require.Equal(t, first.LastTID, recoverTo(restore.MomentAt(first.LastTID)).LastTID)
-			res := recoverTo(restore.Moment{})
+			require.Equal(t, first.LastTID, recoverTo(catalog.MomentAt(first.LastTID)).LastTID)
+			res := recoverTo(catalog.Moment{})
 			require.True(t, res.Newest)
 			got, err := os.ReadFile(out)
 			require.NoError(t, err)

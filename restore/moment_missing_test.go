@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore"
@@ -32,11 +33,11 @@ func TestAnExactMomentThatIsMissingWritesNothing(t *testing.T) {
 			v.Backup()
 			output := filepath.Join(t.TempDir(), "Data.fs")
 			var stdout bytes.Buffer
-			at := func(tid filestorage.TID) restore.Moment { return restore.Moment{TID: tid, Exact: true} }
+			at := func(tid filestorage.TID) catalog.Moment { return catalog.Moment{TID: tid, Exact: true} }
 			for _, o := range []restore.RecoverOptions{{Output: output}, {Stdout: &stdout}} {
 				o.Source, o.At = v.Repo, at(tid+1)
 				_, err := restore.Recover(t.Context(), o)
-				require.ErrorIs(t, err, restore.ErrMomentMissing)
+				require.ErrorIs(t, err, catalog.ErrMomentMissing)
 				require.Equal(t, 6, fault.ExitCode(err))
 			}
 			require.NoFileExists(t, output)
@@ -61,6 +62,6 @@ func TestAMissingIncrementIsNotBlamedOnAPack(t *testing.T) {
 	v.Backup()
 	require.NoError(t, os.Remove(v.Repo.Path(v.Increments()[1].File)))
 	_, err := v.At(tid)
-	require.ErrorIs(t, err, restore.ErrMomentMissing)
+	require.ErrorIs(t, err, catalog.ErrMomentMissing)
 	require.ErrorContains(t, err, "before it is incomplete")
 }

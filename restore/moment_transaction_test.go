@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
@@ -58,8 +59,7 @@ func TestATidSelectsTheChainThatHasItsTransaction(t *testing.T) {
 				(d.tid - 1).String():         {old, -1},
 				"before:2024-03-01 10:21:00": {old, -1},
 			} {
-				at, err := restore.ParseMoment(text)
-				require.NoError(t, err)
+				at := restoretest.Moment(t, text)
 				var stdout bytes.Buffer
 				output := filepath.Join(t.TempDir(), "Data.fs")
 				for _, o := range []restore.RecoverOptions{{Stdout: &stdout}, {Output: output}, {DryRun: true}} {
@@ -81,7 +81,7 @@ func TestATidSelectsTheChainThatHasItsTransaction(t *testing.T) {
 				}))
 				if c.chain >= 0 {
 					at.Exact = at.Named
-					l, err := restore.Locate(t.Context(), v.Repo, at)
+					l, err := catalog.Locate(t.Context(), v.Repo, at)
 					require.NoError(t, err, text)
 					require.Equal(t, chains[c.chain].Entry.Name, l.Entry, text)
 				}
@@ -98,6 +98,6 @@ func TestATimeBeforeAnUnpackedChainIsNotBlamedOnAPack(t *testing.T) {
 	require.NoError(t, v.G.Pack(v.G.LastTID()))
 	v.Backup()
 	_, err := v.At(first.tid - 1)
-	require.ErrorIs(t, err, restore.ErrMomentMissing)
+	require.ErrorIs(t, err, catalog.ErrMomentMissing)
 	require.ErrorContains(t, err, "is before the first transaction")
 }

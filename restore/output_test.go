@@ -18,6 +18,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -70,7 +71,7 @@ func (r *recoveries) before(how string) map[string]string {
 		require.NoError(r.T, os.WriteFile(r.out, []byte("FS30, another database"), 0o640))
 		require.NoError(r.T, os.WriteFile(r.out+".index", []byte("its index"), 0o640))
 	case "earlier": // in the middle of the second increment
-		_, err := r.recover(func(o *restore.RecoverOptions) { o.At = restore.MomentAt(r.all[4].tid) })
+		_, err := r.recover(func(o *restore.RecoverOptions) { o.At = catalog.MomentAt(r.all[4].tid) })
 		require.NoError(r.T, err)
 	}
 	return restoretest.Tree(r.T, filepath.Dir(r.out))
@@ -124,7 +125,7 @@ func TestTheOutputIsReplacedOrAppendedTo(t *testing.T) {
 			if fi, err := os.Stat(r.out); err == nil {
 				inode = fi.Sys().(*syscall.Stat_t).Ino
 			}
-			res, err := r.recover(func(o *restore.RecoverOptions) { o.At = restore.MomentAt(r.all[c.at].tid) })
+			res, err := r.recover(func(o *restore.RecoverOptions) { o.At = catalog.MomentAt(r.all[c.at].tid) })
 			require.NoError(t, err)
 			require.Equal(t, c.appended, res.Appended)
 			require.Equal(t, size(int(c.at)), res.Size)

@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/incremental/verify"
@@ -70,7 +71,7 @@ func chainsWithBlobs(t *testing.T) (*restoretest.Pair, restore.RecoverOptions) {
 	p.CommitBlobs(5001)
 	require.NoError(t, p.G.Pack(p.G.LastTID()))
 	require.Equal(t, "full", p.Backup(p.BackingUpBlobs).Action)
-	return p, restore.RecoverOptions{At: restore.MomentAt(old.LastTID), Output: p.Data,
+	return p, restore.RecoverOptions{At: catalog.MomentAt(old.LastTID), Output: p.Data,
 		Blobs: restore.BlobOptions{Directory: p.Blobs()}}
 }
 
@@ -117,7 +118,7 @@ func TestARecoverySurvivesThatAnotherChainIsPruned(t *testing.T) {
 	lacking := p.CommitBlobs(5002)
 	p.Backup()
 	p.Backup(p.BackingUpBlobs, restoretest.AsFull)
-	o.At = restore.MomentAt(lacking)
+	o.At = catalog.MomentAt(lacking)
 	o.Source = &interrupted{Dir: p.Repo, kind: ".fsz", do: func() { keepNewest(t, p.Repo, false) }}
 	_, err := restore.Recover(t.Context(), o)
 	require.NoError(t, err)

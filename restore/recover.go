@@ -25,7 +25,7 @@ type RecoverOptions struct {
 	Source backend.Source
 	Output string    // path of the Data.fs to create
 	Stdout io.Writer // receives the raw bytes instead of Output
-	At     Moment
+	At     catalog.Moment
 	// Until replaces At when it is set: whole increments up to this stamp are taken, like repozo's -D.
 	Until repository.Stamp
 	// Discard replaces an output that has committed transactions which the repository does not have.
@@ -56,7 +56,7 @@ type RecoverResult struct {
 	Repository   string             `json:"repository,omitempty"` // that was read
 	Chain        repository.Stamp   `json:"chain"`
 	Increments   []repository.Stamp `json:"used_stamps"`
-	At           Moment             `json:"at"`       // requested
+	At           catalog.Moment     `json:"at"`       // requested
 	LastTID      filestorage.TID    `json:"last_tid"` // recovered; 0 if a DryRun has not determined it
 	LastTime     time.Time          `json:"last_time,omitzero"`
 	Size         int64              `json:"size_bytes"` // bytes of Data.fs; with DryRun an upper bound
@@ -107,7 +107,7 @@ func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 		return r.res, err
 	}
 	before.warn(r.Log)
-	o.At = MomentAt(before.had)
+	o.At = catalog.MomentAt(before.had)
 	res, err := Recover(ctx, o)
 	res.At = r.At
 	return res, err

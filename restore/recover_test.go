@@ -20,6 +20,7 @@ import (
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
@@ -64,8 +65,7 @@ func TestEveryTransactionOfRealFilesIsRecovered(t *testing.T) {
 					v.RequireAt(txn.TID-1, raw[:end(i-1)])
 				}
 				out := filepath.Join(t.TempDir(), "Data.fs")
-				at, err := restore.ParseMoment(txn.TID.Time().Format("2006-01-02T15:04:05.000000000Z07:00"))
-				require.NoError(t, err)
+				at := restoretest.Moment(t, txn.TID.Time().Format("2006-01-02T15:04:05.000000000Z07:00"))
 				res, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo, Output: out, At: at})
 				require.NoError(t, err)
 				require.Equal(t, txn.TID, res.LastTID)
@@ -169,7 +169,7 @@ func TestTheChainOfThatTimeGivesAMomentAndTheNextOnlyWhatItLacks(t *testing.T) {
 	all := moments(t, v.Bytes())
 	incs := v.Increments()
 	for i, m := range all {
-		o := restore.RecoverOptions{Source: v.Repo, DryRun: true, At: restore.MomentAt(m.tid)}
+		o := restore.RecoverOptions{Source: v.Repo, DryRun: true, At: catalog.MomentAt(m.tid)}
 		res, err := restore.Recover(t.Context(), o)
 		require.NoError(t, err)
 		require.Equal(t, incs[i/2].Stamp, res.Chain, "transaction %d", i)
@@ -392,7 +392,7 @@ func TestADryRunChangesNothing(t *testing.T) {
 	} {
 		res, err := restore.Recover(
 			t.Context(),
-			restore.RecoverOptions{Source: v.Repo, Output: out, At: restore.MomentAt(c.at), DryRun: true},
+			restore.RecoverOptions{Source: v.Repo, Output: out, At: catalog.MomentAt(c.at), DryRun: true},
 		)
 		require.NoError(t, err)
 		require.Len(t, res.Increments, c.increments)
@@ -404,7 +404,7 @@ func TestADryRunChangesNothing(t *testing.T) {
 	}
 	_, err := restore.Recover(
 		t.Context(),
-		restore.RecoverOptions{Source: v.Repo, At: restore.MomentAt(all[0].tid - 1), DryRun: true},
+		restore.RecoverOptions{Source: v.Repo, At: catalog.MomentAt(all[0].tid - 1), DryRun: true},
 	)
 	require.ErrorIs(t, err, fault.Gap)
 }
@@ -417,7 +417,7 @@ func TestStandardOutputIsTheFile(t *testing.T) {
 	var b bytes.Buffer
 	res, err := restore.Recover(
 		t.Context(),
-		restore.RecoverOptions{Source: v.Repo, Stdout: &b, At: restore.MomentAt(ms[2].tid)},
+		restore.RecoverOptions{Source: v.Repo, Stdout: &b, At: catalog.MomentAt(ms[2].tid)},
 	)
 	require.NoError(t, err)
 	restoretest.RequireSame(t, ms[2].raw, b.Bytes())
@@ -455,8 +455,7 @@ func TestADamagedIncrementNamesTheNewestMomentThatCanBeRecovered(t *testing.T) {
 		require.Error(t, err)
 		at := regexp.MustCompile(`--at (\S+)`).FindStringSubmatch(fault.Next(err))
 		require.NotNil(t, at, "%v: %s", err, fault.Next(err))
-		moment, err := restore.ParseMoment(at[1])
-		require.NoError(t, err)
+		moment := restoretest.Moment(t, at[1])
 		v.RequireAt(moment.TID, states[1])
 	}
 }

@@ -57,7 +57,7 @@ func (s *staging) backUp(packs bool) {
 		s.PackMaster()
 	}
 	res := s.Backup(func(o *incremental.BackupOptions) {
-		o.Patches = func(context.Context) (bool, string) { return true, "" }
+		o.Patches = func(context.Context) bool { return true }
 	})
 	if require.Equal(s.t, packs, res.PatchSize > 0); packs {
 		s.news, res.File = append(s.news, res.OldFile), "patches/"+res.File

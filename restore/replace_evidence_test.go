@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore"
@@ -120,7 +121,7 @@ func TestARollbackNeedsEveryIncrementOfWhatItDrops(t *testing.T) {
 		require.NoError(t, err)
 		v.Backup(restoretest.Uncompressed)
 	}
-	rollBack := func(o *restore.RecoverOptions) { o.At = restore.MomentAt(back) }
+	rollBack := func(o *restore.RecoverOptions) { o.At = catalog.MomentAt(back) }
 	require.Len(t, v.Increments(), 4)
 	for _, inc := range v.Increments()[1:] {
 		path := v.Repo.Path(inc.File)

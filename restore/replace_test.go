@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
@@ -53,8 +54,8 @@ func TestAnOutputWithTransactionsOfItsOwnIsNotReplaced(t *testing.T) {
 			if c.damage {
 				clear(old[len(all[2].raw) : len(all[2].raw)+50])
 			}
-			for _, at := range []restore.Moment{
-				{}, restore.MomentAt(backedUp[5].tid), restore.MomentAt(backedUp[1].tid),
+			for _, at := range []catalog.Moment{
+				{}, catalog.MomentAt(backedUp[5].tid), catalog.MomentAt(backedUp[1].tid),
 			} {
 				out, before, err := recoverOver(v, old, func(o *restore.RecoverOptions) { o.At = at })
 				require.ErrorIs(t, err, fault.Diverged)
@@ -127,7 +128,7 @@ func TestAnOutputWhoseTransactionsAreAllBackedUpIsReplaced(t *testing.T) {
 				want, err = v.At(c.at)
 				require.NoError(t, err)
 			}
-			out, _, err := recoverOver(v, c.old, func(o *restore.RecoverOptions) { o.At = restore.MomentAt(c.at) })
+			out, _, err := recoverOver(v, c.old, func(o *restore.RecoverOptions) { o.At = catalog.MomentAt(c.at) })
 			require.NoError(t, err)
 			restoretest.RequireSame(t, want, restoretest.Read(t, out))
 		})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
@@ -118,7 +119,7 @@ func (s *site) requireRuns(h *siteHost, status monitor.Status, of func(name stri
 // requireVerdict: the level is that of the gravest problem, each problem of the status is one of the check with a
 // remedy, and a host that may not go on as it is has one.
 func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verdict) {
-	var levels []monitor.Level
+	var levels []triage.Level
 	var all strings.Builder
 	for _, f := range v.Findings {
 		require.NotEmpty(s.t, f.Next, "%s: %s", h.name, f.Text)
@@ -126,7 +127,7 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 		levels = append(levels, f.Level)
 		all.WriteString(f.Text + "\n")
 	}
-	require.Equal(s.t, monitor.Worst(levels...), v.Level)
+	require.Equal(s.t, triage.Worst(levels...), v.Level)
 	for i, c := range status.Copies {
 		shown := c.Problem
 		was := s.state(h).Condition
@@ -144,7 +145,7 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 	}
 	own, log := max(s.state(h).Epoch(), 1), s.newest(s.followed(h)).Head.Epoch
 	if h.own != nil && log > own && !s.cutOff(h) {
-		require.Equal(s.t, monitor.Critical, v.Level, "another host has replaced %s, in epoch %d", h.name, log)
+		require.Equal(s.t, triage.Critical, v.Level, "another host has replaced %s, in epoch %d", h.name, log)
 	}
 }
 

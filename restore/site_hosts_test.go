@@ -319,7 +319,7 @@ func (s *site) backup(
 ) (res incremental.BackupResult, err error) {
 	o := incremental.BackupOptions{Data: h.data, Repository: h.repo, Now: s.now(h),
 		Blobs:   incremental.BlobOptions{Directory: h.blobs},
-		Patches: func(context.Context) (bool, string) { return s.patches, "" }}
+		Patches: func(context.Context) bool { return s.patches }}
 	for _, c := range change {
 		c(&o)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
@@ -33,7 +34,7 @@ func (s *site) onlyFinding(h *siteHost) monitor.Finding {
 		Places: []monitor.Place{{Source: h.repo, Local: string(h.repo)}}})
 	require.NoError(s.t, err)
 	v := status.Check(monitor.Limits{Age: time.Hour, Lag: time.Hour}, s.clock)
-	require.Equal(s.t, monitor.Critical, v.Level)
+	require.Equal(s.t, triage.Critical, v.Level)
 	require.Len(s.t, v.Findings, 1)
 	return v.Findings[0]
 }

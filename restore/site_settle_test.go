@@ -145,9 +145,9 @@ func (s *site) closedEarly(h *siteHost) bool {
 func (s *site) recoverAsAdvised(h *siteHost, out string, refusal error) error {
 	_, option, _ := strings.Cut(fault.Next(refusal), "--at ")
 	tid, _, _ := strings.Cut(option, " ")
-	at, err := restore.ParseMoment(tid)
-	require.NoError(s.t, err, "%s", fault.Explain(refusal))
-	_, err = restore.Recover(context.Background(), restore.RecoverOptions{Source: s.source(h), Output: out, At: at})
+	require.NotEmpty(s.t, tid, "%s", fault.Explain(refusal))
+	at := restoretest.Moment(s.t, tid)
+	_, err := restore.Recover(context.Background(), restore.RecoverOptions{Source: s.source(h), Output: out, At: at})
 	return err
 }
 

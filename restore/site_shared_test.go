@@ -157,7 +157,7 @@ func (s *site) open(where string) backend.Place {
 	if s.shared == nil {
 		return backend.Dir(where)
 	}
-	place, err := transport.OpenWith(where, transport.Options{})
+	place, err := transport.Open(where, transport.Options{})
 	require.NoError(s.t, err)
 	s.shared.opened = append(s.shared.opened, place)
 	return place

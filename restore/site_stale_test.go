@@ -11,6 +11,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
@@ -47,7 +48,7 @@ func TestCheckAdvisesNoRecoveryForTheCommitsOfAStaleMaster(t *testing.T) {
 				Source: own.Source, Local: own.Local, Places: []monitor.Place{own, {Source: stale.repo}}})
 			require.NoError(t, err)
 			v := status.Check(monitor.Limits{Age: time.Hour, Lag: time.Hour}, s.clock)
-			require.Equal(t, monitor.Warning, v.Level, "%v", v.Findings)
+			require.Equal(t, triage.Warning, v.Level, "%v", v.Findings)
 			require.Contains(t, status.Condition.Message, "is not yet recorded")
 			for _, c := range status.Copies {
 				if !c.Standby {
@@ -113,7 +114,7 @@ func TestCheckAdvisesNoRecoveryForTheCommitsOfASecondMaster(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "split-brain", status.Condition.Name)
 	v := status.Check(monitor.Limits{Age: time.Hour, Lag: time.Hour}, s.clock)
-	require.Equal(t, monitor.Critical, v.Level)
+	require.Equal(t, triage.Critical, v.Level)
 	for _, f := range v.Findings {
 		require.NotContains(t, f.Next, "zodbrepl recover", f.Text)
 	}

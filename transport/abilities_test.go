@@ -17,7 +17,7 @@ import (
 	"zodbrepl/transport/placetest"
 )
 
-// wrappedWithout returns a directory without some abilities, inside the wrappers that OpenWith uses.
+// wrappedWithout returns a directory without some abilities, inside the wrappers that Open uses.
 func wrappedWithout(dir string, missing backend.Abilities) backend.Place {
 	return limited(backend.Answering(placetest.Without(backend.Dir(dir), missing), backend.Limits{}), 1<<40)
 }

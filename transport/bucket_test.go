@@ -36,7 +36,7 @@ func inBuckets(t *testing.T, test func(t *testing.T, s *s3test.Server, to, from 
 }
 
 func openBucket(t *testing.T, where string) backend.Place {
-	place, err := OpenWith(where, Options{})
+	place, err := Open(where, Options{})
 	require.NoError(t, err)
 	t.Cleanup(func() { place.Close() })
 	return place

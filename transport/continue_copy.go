@@ -67,7 +67,7 @@ func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 // copyNames gives the repository the names of moments that the target has. They come before the log: a repository
 // with a log does not ask again.
 func (o ContinueOptions) copyNames(ctx context.Context, from *past) error {
-	target, err := OpenWith(from.where, o.Connect)
+	target, err := Open(from.where, o.Connect)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (o ContinueOptions) readLog(ctx context.Context, from *past) (entries []*hi
 	for _, e := range files {
 		has[e.Name()] = true
 	}
-	target, err := OpenWith(from.where, o.Connect)
+	target, err := Open(from.where, o.Connect)
 	if err != nil {
 		return nil, nil, err
 	}

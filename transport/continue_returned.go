@@ -176,7 +176,7 @@ func (o ContinueOptions) markMissed(ctx context.Context, published history.Name)
 // readAfter returns the needed entries of a target after head, or none if the target has another entry in its place.
 func (o ContinueOptions) readAfter(ctx context.Context, from *past, head history.Ref) (entries []*history.Entry,
 	_ error) {
-	target, err := OpenWith(from.where, o.Connect)
+	target, err := Open(from.where, o.Connect)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func TestDirectoryPlaceWithARateLimit(t *testing.T) {
 func directory(t *testing.T, o transport.Options) placetest.Place {
 	dir := t.TempDir()
 	open := func(name string) backend.Place {
-		place, err := transport.OpenWith(filepath.Join(dir, name), o)
+		place, err := transport.Open(filepath.Join(dir, name), o)
 		require.NoError(t, err)
 		return place
 	}

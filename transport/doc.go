@@ -1,6 +1,6 @@
 // Package transport carries the history of a repository to other hosts.
 //
-// [OpenWith] returns the place of a repository by its name: a directory, such as a shared mount, or a directory on
+// [Open] returns the place of a repository by its name: a directory, such as a shared mount, or a directory on
 // another host behind an OpenSSH server (packages sftp and ssh). The table in schemes.go has one row for each kind of
 // place. [Ship] brings the logs of any number of targets up to date with that of a repository. [Continue] lets a
 // repository that was lost continue the history that a target holds. [Prepare] and [Bridge] let the backups of a

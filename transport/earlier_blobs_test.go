@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
@@ -38,7 +39,7 @@ func TestTheBlobsOfAChainThatEndedBeforeBlobsWereBackedUpAreShipped(t *testing.T
 	for _, target := range []string{dir, fresh, relayed} {
 		m.same(target)
 		out := t.TempDir()
-		o := restore.RecoverOptions{Source: backend.Dir(target), At: restore.MomentAt(old),
+		o := restore.RecoverOptions{Source: backend.Dir(target), At: catalog.MomentAt(old),
 			Output: filepath.Join(out, "Data.fs"), Blobs: restore.BlobOptions{Directory: filepath.Join(out, "blobs")}}
 		_, err := restore.Recover(t.Context(), o)
 		require.NoError(t, err)

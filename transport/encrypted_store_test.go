@@ -32,7 +32,7 @@ func (m *master) shipSealed() (s sealedTarget) {
 	s.dir = m.t.TempDir()
 	s.url = "file://" + s.dir + "?key=" + filepath.Join(keys, encrypted.WriterFile)
 	m.ship(s.url)
-	s.place, err = OpenWith(s.url, Options{})
+	s.place, err = Open(s.url, Options{})
 	require.NoError(m.t, err)
 	return s
 }

@@ -21,7 +21,7 @@ func ExampleOpenWith() {
 		return
 	}
 	defer os.RemoveAll(dir)
-	place, err := transport.OpenWith("file://"+dir, transport.Options{})
+	place, err := transport.Open("file://"+dir, transport.Options{})
 	if err != nil {
 		fmt.Println(err)
 		return

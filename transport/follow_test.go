@@ -48,7 +48,7 @@ func (m *master) run(targets ...string) (made []string, err error) {
 // prune leaves only the newest chain in a place.
 func (m *master) prune(where string) {
 	m.t.Helper()
-	place, err := OpenWith(where, Options{})
+	place, err := Open(where, Options{})
 	require.NoError(m.t, err)
 	defer place.Close()
 	_, err = retention.Prune(m.t.Context(), place, retention.Options{Keep: retention.Keep{Last: 1}})
@@ -113,7 +113,7 @@ func eachKind(t *testing.T, name string, test func(m *master, target, readable s
 
 func (m *master) requireRecovered(where string) {
 	m.t.Helper()
-	place, err := OpenWith(where, Options{})
+	place, err := Open(where, Options{})
 	require.NoError(m.t, err)
 	defer place.Close()
 	out := filepath.Join(m.t.TempDir(), "Data.fs")

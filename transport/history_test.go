@@ -489,7 +489,7 @@ func TestStandbyStatusesAreRead(t *testing.T) {
 	m.backup()
 	m.backup()
 	m.ship(dir)
-	target, err := OpenWith(dir, Options{})
+	target, err := Open(dir, Options{})
 	require.NoError(t, err)
 	behind, foreign := someStatus(), someStatus()
 	behind.Boundary, behind.Lineage = m.increments()[0].Boundary(), m.increments()[0].Entry.Lineage
@@ -576,7 +576,7 @@ func TestStandbyStatusesAreReadFromTimeToTime(t *testing.T) {
 	m, dir := newMaster(t), t.TempDir()
 	m.backup()
 	m.ship(dir)
-	target, err := OpenWith(dir, Options{})
+	target, err := Open(dir, Options{})
 	require.NoError(t, err)
 	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, someStatus()))
 	m.later(seenEvery)
@@ -601,7 +601,7 @@ func TestAnEntryOfTheFutureDoesNotMakeAStandbyLate(t *testing.T) {
 		return said.String()
 	}
 	ship()
-	target, err := OpenWith(dir, Options{})
+	target, err := Open(dir, Options{})
 	require.NoError(t, err)
 	require.NoError(t, repository.WriteStandbyStatus(t.Context(), target, standby))
 	made := m.now

@@ -16,7 +16,7 @@ func TestARateIsNotExceeded(t *testing.T) {
 	dir := t.TempDir()
 	h, _ := sshtest.StartTrusted(t, sshtest.Options{})
 	for _, where := range []string{dir, h.URL(h.Dir)} {
-		target, err := OpenWith(where, Options{LimitRate: rate, SSH: SSHOptions{Timing: hurried}})
+		target, err := Open(where, Options{LimitRate: rate, SSH: SSHOptions{Timing: hurried}})
 		require.NoError(t, err)
 		start := time.Now()
 		_, err = target.Put(t.Context(), "file", bytes.NewReader(make([]byte, size)), size, nil)

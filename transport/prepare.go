@@ -53,7 +53,7 @@ const briefly = 10 * time.Second
 func (o ContinueOptions) openBriefly() (targets []backend.Place) {
 	o.Connect.Timeout = briefly
 	for _, where := range o.Targets {
-		if place, err := OpenWith(where, o.Connect); err == nil { // else the shipment fails
+		if place, err := Open(where, o.Connect); err == nil { // else the shipment fails
 			targets = append(targets, place)
 		}
 	}

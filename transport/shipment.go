@@ -72,7 +72,7 @@ func (s *shipment) ship(ctx context.Context) error {
 		return err
 	}
 	defer lock.Close()
-	target, err := OpenWith(s.where, s.Connect)
+	target, err := Open(s.where, s.Connect)
 	if err != nil {
 		return err
 	}

@@ -104,7 +104,7 @@ func (p *past) end(ctx context.Context, o ContinueOptions) (history.Boundary, er
 
 // lastTID returns the newest transaction of the history. It needs no recovery.key.
 func (p *past) lastTID(ctx context.Context, o ContinueOptions) (filestorage.TID, error) {
-	target, err := OpenWith(p.where, o.Connect)
+	target, err := Open(p.where, o.Connect)
 	if err != nil {
 		return 0, err
 	}

@@ -69,7 +69,7 @@ func TestNamesThatAreNoTargets(t *testing.T) {
 			require.NotEmpty(t, fault.Next(err))
 			require.Empty(t, LocalDir(c.where))
 			require.Equal(t, c.where, TargetName(c.where))
-			_, err = OpenWith(c.where, Options{})
+			_, err = Open(c.where, Options{})
 			require.ErrorIs(t, err, fault.Usage)
 		})
 	}
@@ -113,7 +113,7 @@ func FuzzParseTarget(f *testing.F) {
 // list opens a place, lists it, and closes it again.
 func list(t *testing.T, where string, o Options) error {
 	t.Helper()
-	place, err := OpenWith(where, o)
+	place, err := Open(where, o)
 	require.NoError(t, err)
 	_, err = place.List(t.Context(), "")
 	require.NoError(t, place.Close())
@@ -141,7 +141,7 @@ func someStatus() repository.StandbyStatus {
 }
 
 func TestAStandbyStatusComesBackAsItWasSent(t *testing.T) {
-	target, err := OpenWith(t.TempDir(), Options{})
+	target, err := Open(t.TempDir(), Options{})
 	require.NoError(t, err)
 	a, b := someStatus(), someStatus()
 	b.Data, b.Condition, b.Message = "/srv/other/Data.fs", "gap", strings.Repeat("ä", 1000)

@@ -37,7 +37,7 @@ func TargetName(where string) string {
 	return at.name
 }
 
-// CheckTarget returns the error that OpenWith would return, without opening the place.
+// CheckTarget returns the error that Open would return, without opening the place.
 func CheckTarget(where string) error {
 	_, _, err := parse(where)
 	return err

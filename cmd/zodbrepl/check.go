@@ -16,6 +16,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/durable"
@@ -114,11 +115,11 @@ func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 	}
 	if err != nil {
 		fmt.Fprint(&plain.Writer{W: stdout}, "ZODBREPL UNKNOWN - ", withoutBars(failure.String()))
-		return int(monitor.Unknown)
+		return int(triage.Unknown)
 	}
-	level := monitor.OK
+	level := triage.OK
 	for _, result := range results {
-		level = monitor.Worst(level, result.Level)
+		level = triage.Worst(level, result.Level)
 	}
 	if len(results) > 0 && !o.JSON {
 		printChecked(&plain.Writer{W: stdout}, level, results)
@@ -175,7 +176,7 @@ func writeTextfile(path string, results []render.Checked, checkErr error) error 
 		}
 	}
 	if checkErr != nil {
-		m.SetVerdict("", monitor.Verdict{Level: monitor.Unknown}, now)
+		m.SetVerdict("", monitor.Verdict{Level: triage.Unknown}, now)
 	}
 	if err := durable.WritePublic(path, []byte(m.String())); err != nil {
 		return fault.New(nil, "check: --textfile").Because(err).Keeping("%s is unchanged", path).
@@ -200,7 +201,7 @@ func withoutBars(text string) string {
 }
 
 // printChecked writes the output of a plug-in: a line with the gravest problem and the measures, then the problems.
-func printChecked(w io.Writer, level monitor.Level, all []render.Checked) {
+func printChecked(w io.Writer, level triage.Level, all []render.Checked) {
 	text := func(s string) string { return withoutBars(plain.Line(s)) }
 	var summary, measures, details []string
 	for _, r := range all {

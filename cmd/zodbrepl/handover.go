@@ -130,7 +130,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *ui.Console) (any,
 			return nil, app.Keeping(err, "nothing was handed over")
 		}
 	}
-	place, err := transport.OpenWith(where.String(), to)
+	place, err := transport.Open(where.String(), to)
 	if err != nil {
 		return nil, err
 	}
@@ -209,7 +209,7 @@ func accepting(ctx context.Context, places []site.Address, to transport.Options)
 	var unknown error
 	var followed site.Address
 	for _, where := range places {
-		place, err := transport.OpenWith(where.String(), to)
+		place, err := transport.Open(where.String(), to)
 		if err == nil {
 			var standbys []repository.StandbyStatus
 			standbys, _, err = repository.ReadStandbyStatuses(ctx, place)

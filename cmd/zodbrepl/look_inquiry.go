@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 
-	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/copysearch"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 	"zodbrepl/restore/browse"
 	"zodbrepl/restore/browse/timeline"
 )
@@ -27,7 +26,7 @@ type inquiry struct {
 }
 
 // ask puts the question to a copy, or with nil to Data.fs.
-func (q *inquiry) ask(source backend.Place, at restore.Moment) error {
+func (q *inquiry) ask(source backend.Place, at catalog.Moment) error {
 	defer q.progress.End()
 	q.isAsked = true
 	if at.TID != 0 && at.TID < q.request.Since {
@@ -45,15 +44,15 @@ func (q *inquiry) ask(source backend.Place, at restore.Moment) error {
 
 // withoutBackups asks the live Data.fs alone if the error says that no copy has the moment.
 func (q *inquiry) withoutBackups(ctx context.Context, v moment.Value, err error) error {
-	isMissing := errors.Is(err, restore.ErrMomentMissing) || errors.Is(err, fault.Absent)
+	isMissing := errors.Is(err, catalog.ErrMomentMissing) || errors.Is(err, fault.Absent)
 	isDataUnread := !q.isAsked || q.prefersBackups && isMissing
 	if !isDataUnread || q.request.Data == "" || q.at != "" && !v.HasTIDs() || ctx.Err() != nil {
 		return err
 	}
 
-	var at restore.Moment
+	var at catalog.Moment
 	if q.at != "" {
-		at = app.MomentOf(v)
+		at = catalog.MomentOf(v)
 	}
 	live := q.ask(nil, at)
 	if errors.Is(live, fault.Gap) || q.prefersBackups && errors.Is(live, timeline.ErrNotFound) {
@@ -105,8 +104,8 @@ func (q *inquiry) inFile(ctx context.Context) error {
 
 	q.isAsked = false
 	err = copysearch.WithValue(ctx, &q.Common, moment.Value{TID: saved.Common}, q.progress.Out,
-		func(source backend.Place, _ restore.Moment) error { return q.ask(source, at) })
-	if err != nil && !q.isAsked || errors.Is(err, restore.ErrMomentMissing) {
+		func(source backend.Place, _ catalog.Moment) error { return q.ask(source, at) })
+	if err != nil && !q.isAsked || errors.Is(err, catalog.ErrMomentMissing) {
 		return fault.New(nil, "%v", local).Because(err).Remedy("%s", fault.Advice(local))
 	}
 	return err

@@ -75,7 +75,7 @@ func (o observed) assessRunning(v *monitor.Verdict, running service.Record) {
 		if r.Command != "serve" {
 			next += ", or replace it by the service, which takes up changes: zodbrepl init --start"
 		}
-		addFinding(v, monitor.Finding{Level: monitor.Warning, Next: next,
+		addFinding(v, monitor.Finding{Level: triage.Warning, Next: next,
 			Text: name + " still runs with the earlier value of " + strings.Join(changed, ", ") + " in " + r.Config})
 	}
 }
@@ -99,7 +99,7 @@ func (o observed) changedSettings(r service.Record) (changed []string) {
 func assessService(v *monitor.Verdict, r service.Record, complete func(fault.Command) fault.Command) {
 	p, startWatch := r.Problem, triage.WatchStopped.Next.Map(complete).String()
 	isListed := slices.ContainsFunc(v.Findings, func(f monitor.Finding) bool { return f.Next == p.Next })
-	isExplained := p.Text == "" || isListed || !p.HasEnded && v.Level > monitor.Warning
+	isExplained := p.Text == "" || isListed || !p.HasEnded && v.Level > triage.Warning
 
 	if i := slices.IndexFunc(v.Findings, func(f monitor.Finding) bool { return f.Next == startWatch }); i >= 0 {
 		switch stopped := &v.Findings[i]; {
@@ -115,10 +115,10 @@ func assessService(v *monitor.Verdict, r service.Record, complete func(fault.Com
 		return
 	}
 
-	f := monitor.Finding{Level: monitor.Critical, Text: "the service has a problem: " + p.Text,
+	f := monitor.Finding{Level: triage.Critical, Text: "the service has a problem: " + p.Text,
 		Next: cmp.Or(p.Next, "check its log messages")}
 	if p.IsBusy {
-		f.Level = monitor.Warning
+		f.Level = triage.Warning
 	}
 	addFinding(v, f)
 }

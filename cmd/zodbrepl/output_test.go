@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -19,10 +20,10 @@ import (
 
 func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 	next := fault.Stepf("first %s\nsecond", "/a\nOK").String()
-	found := []render.Checked{{Verdict: monitor.Verdict{Level: monitor.Critical, Summary: "bad\nOK",
-		Findings: []monitor.Finding{{Level: monitor.Critical, Text: "bad\nOK", Next: next}}}}}
+	found := []render.Checked{{Verdict: monitor.Verdict{Level: triage.Critical, Summary: "bad\nOK",
+		Findings: []monitor.Finding{{Level: triage.Critical, Text: "bad\nOK", Next: next}}}}}
 	var check, promoted, rejoined strings.Builder
-	printChecked(&check, monitor.Critical, found)
+	printChecked(&check, triage.Critical, found)
 	require.True(t, strings.HasPrefix(check.String(), "ZODBREPL CRITICAL - bad\\x0aOK\nCRITICAL - bad\\x0aOK\n"))
 	var promotion standby.PromoteResult
 	promotion.Blobs, promotion.BlobCheck = &node.Blobs{}, &standby.BlobCheck{Next: next}

@@ -15,13 +15,14 @@ import (
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/monitor/page"
 )
 
 // pastReader reads what only the page shows of a database. It has a connection of its own.
 // It takes turns with the readings of the status, and lets them pass between the chains of a long history.
 func pastReader(ctx context.Context, c *app.Common, probes *timeout.Probes, log *slog.Logger,
-	t turn) *monitor.PastReader {
-	return &monitor.PastReader{Read: func() monitor.Past {
+	t turn) *page.PastReader {
+	return &page.PastReader{Read: func() page.Past {
 		release := t.take()
 		defer func() { release() }()
 		p, err := readPast(ctx, c, probes, log, func(int64, int64) {
@@ -38,7 +39,7 @@ func pastReader(ctx context.Context, c *app.Common, probes *timeout.Probes, log 
 
 // searchedRepository opens the repository for a search on the page. The commands of its rows name the repository, not
 // the database: with --storage, a recovery would run the configured hooks and use the live blob directory.
-func searchedRepository(c *app.Common, probes *timeout.Probes, log *slog.Logger) monitor.OpenRepository {
+func searchedRepository(c *app.Common, probes *timeout.Probes, log *slog.Logger) page.OpenRepository {
 	return func(ctx context.Context) (backend.Place, []string, error) {
 		where, err := c.DB.Current()
 		if err != nil {
@@ -64,25 +65,25 @@ func shownOptions(c *app.Common, where site.Address) []string {
 }
 
 func readPast(ctx context.Context, c *app.Common, probes *timeout.Probes, log *slog.Logger,
-	pause backend.Progress) (monitor.Past, error) {
+	pause backend.Progress) (page.Past, error) {
 	where, err := c.DB.Current()
 	if err != nil {
-		return monitor.Past{}, err
+		return page.Past{}, err
 	}
 	var next retention.Options // of what another host has shipped here, that one decides
 	if where.Name == "" {
-		return monitor.SkimPast(ctx, c.Data, nil, next, time.Now()), nil
+		return monitor.ReadPast(ctx, c.Data, nil, next, time.Now()), nil
 	}
 	place, err := c.OpenBriefly(ctx, where, probes, log)
 	if err != nil {
-		return monitor.Past{}, err
+		return page.Past{}, err
 	}
 	defer place.Close()
 	if where == c.DB.Repository {
 		next, err = nextPrune(c)
 		next.Progress = pause
 	}
-	return monitor.SkimPast(ctx, c.Data, place, next, time.Now()), err
+	return monitor.ReadPast(ctx, c.Data, place, next, time.Now()), err
 }
 
 // nextPrune returns what zodbrepl prune would keep now of the repository of a command; without a Keep if nothing says

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
@@ -65,7 +66,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 		to := to
 		to.MayBegin = isMaster && slices.Contains(p.Targets, where)
 		a := site.Parse(where).Among(given...)
-		place, err := transport.OpenWith(a.String(), to)
+		place, err := transport.Open(a.String(), to)
 		if err == nil {
 			mu.Lock()
 			places = append(places, place)
@@ -98,7 +99,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 		watched := overlaps
 		overlaps = nil
 		mu.Unlock()
-		if result.Level == monitor.OK || !hasOverlap(ctx, watched) {
+		if result.Level == triage.OK || !hasOverlap(ctx, watched) {
 			break
 		}
 	}
@@ -126,7 +127,7 @@ func configFindings(ctx context.Context, c *app.Common) (found []monitor.Finding
 	}
 	for _, o := range c.File.Oddities(ctx) {
 		if o.Storage == c.Storage && !o.Missing { // what is missing is found where it is needed
-			found = append(found, monitor.Finding{Level: monitor.Warning, Text: c.File.Path + ": " + o.Text})
+			found = append(found, monitor.Finding{Level: triage.Warning, Text: c.File.Path + ": " + o.Text})
 		}
 	}
 	return found

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/polkit"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/restore/monitor"
 )
 
@@ -27,10 +28,10 @@ func execFindings(ctx context.Context, c *app.Common) (found []monitor.Finding) 
 	defer cancel()
 	account := sudoersName()
 	for _, unit := range units {
-		finding := monitor.Finding{Level: monitor.Warning}
+		finding := monitor.Finding{Level: triage.Warning}
 		switch err := polkit.CheckStart(ctx, unit); {
 		case err == nil:
-			finding.Level = monitor.OK
+			finding.Level = triage.OK
 			finding.Text = fmt.Sprintf("exec: %s may start %s", account, unit)
 		case !errors.Is(err, polkit.ErrDenied):
 			finding.Text = fmt.Sprintf("exec: cannot determine whether %s may start %s: %s", account, unit, err)
@@ -40,7 +41,7 @@ func execFindings(ctx context.Context, c *app.Common) (found []monitor.Finding) 
 				"start no ZEO server", account, unit)
 			finding.Next = execRemedy(account, promote.exec)
 		default: // only promote runs the command, and a site may always promote as root
-			finding.Level = monitor.OK
+			finding.Level = triage.OK
 			finding.Text = fmt.Sprintf("exec needs root: %s may not start %s, so run promote as root", account, unit)
 		}
 		found = append(found, finding)

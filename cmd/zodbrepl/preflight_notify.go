@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/notify/hook"
@@ -25,7 +26,7 @@ func tryNotifications(ctx context.Context, o *app.Common) (found []monitor.Findi
 	for _, command := range app.NamesWith(app.Pings) {
 		other, err := app.Resolve[app.Options](app.FindCommand(command), o)
 		if err != nil {
-			return append(found, monitor.Finding{Level: monitor.Critical, Text: err.Error(), Next: fault.Next(err)})
+			return append(found, monitor.Finding{Level: triage.Critical, Text: err.Error(), Next: fault.Next(err)})
 		}
 		c := other.Shared()
 		config := notify.Config{Operation: "check", Version: version, Terminal: true,
@@ -48,8 +49,8 @@ func trialFinding(t notify.Trial, command string, isGiven bool) monitor.Finding 
 		receiver += " of " + command
 	}
 	if t.Err != nil {
-		return monitor.Finding{Level: monitor.Critical, Text: receiver + " has failed: " + t.Err.Error(),
+		return monitor.Finding{Level: triage.Critical, Text: receiver + " has failed: " + t.Err.Error(),
 			Next: fault.Next(t.Err)}
 	}
-	return monitor.Finding{Level: monitor.OK, Text: receiver + " has accepted a test"}
+	return monitor.Finding{Level: triage.OK, Text: receiver + " has accepted a test"}
 }

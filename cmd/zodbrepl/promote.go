@@ -176,7 +176,7 @@ func (o *promoteOptions) openSource(from string, log *slog.Logger) (backend.Plac
 		to.Timeout = cmp.Or(o.drainLimit, standby.DefaultDrainLimit)
 	}
 	to.Timeout = cmp.Or(o.outageLimit, to.Timeout)
-	return transport.OpenWith(from, to)
+	return transport.Open(from, to)
 }
 
 func printPromotionPlan(w io.Writer, r standby.PromoteResult) {

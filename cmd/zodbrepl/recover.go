@@ -212,7 +212,7 @@ func (o *recoverOptions) recoverAt(ctx context.Context, at moment.Value, r resto
 	accept func(context.Context, backend.Source) error) (res restore.RecoverResult, err error) {
 	defer o.ReadOnce("")()
 	o.HasOneAttempt = o.stdout || o.unverified || o.SkipMissingBlobs && !o.BlobLink
-	err = copysearch.WithValue(ctx, &o.Common, at, out, func(source backend.Place, at restore.Moment) (err error) {
+	err = copysearch.WithValue(ctx, &o.Common, at, out, func(source backend.Place, at catalog.Moment) (err error) {
 		if accept != nil {
 			if err := accept(ctx, source); err != nil {
 				return err
@@ -308,7 +308,7 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 	switch {
 	case r.At.TID == 0:
 	case r.LastTID != 0 && !r.IsLastRead: // a time stands for a tid that no transaction may have
-		moment = restore.MomentAt(r.LastTID).String()
+		moment = catalog.MomentAt(r.LastTID).String()
 	default:
 		moment = "all transactions up to " + fault.Time(r.At.Time)
 	}

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore"
@@ -42,7 +43,7 @@ func (o *recoverOptions) isAsking(out *ui.Console) bool {
 func (o *recoverOptions) askMoment(ctx context.Context, out *ui.Console) (at moment.Value, err error) {
 	w, m := out.ResultWriter(), restore.Moments{}
 	latest := moment.Value{Latest: true}
-	err = copysearch.WithValue(ctx, &o.Common, latest, out, func(source backend.Place, _ restore.Moment) (err error) {
+	err = copysearch.WithValue(ctx, &o.Common, latest, out, func(source backend.Place, _ catalog.Moment) (err error) {
 		m, err = restore.FindMoments(ctx, source, shownMoments)
 		return err
 	})

@@ -91,7 +91,7 @@ func (b *backup) inEachTarget(failed string, do func(backend.Place) error) {
 	var all sync.WaitGroup
 	for _, where := range b.targets {
 		all.Go(func() {
-			place, err := transport.OpenWith(where, to)
+			place, err := transport.Open(where, to)
 			if err == nil {
 				defer place.Close()
 				err = do(place)

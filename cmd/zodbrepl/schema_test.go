@@ -137,7 +137,7 @@ var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.Veri
 	"verify.", "incremental.",
 	"browse.", "look.", "patchstate.", "patching.", "setup.Result", "initDocument", "setup.", "",
 	"render.C", "c", "render.D", "d", "render.E", "e", "render.S", "s", "render.", "",
-	"catalog.Moment", "restore.Moment",
+	"catalog.Moment", "catalog.Moment",
 	"retention.", "incremental.")
 
 // object adds the definition of a struct, under the name of its package and type.

@@ -9,6 +9,7 @@ import (
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/text/strictjson"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/monitor/page"
 )
 
 // board has the last known status of each node, for HTTP.
@@ -33,8 +34,8 @@ func (t turn) take() (release func()) {
 }
 
 func newBoard(ctx context.Context, nodes []observed, refresh time.Duration) board {
-	b := board{&monitor.Board{MaxAge: 2*refresh + time.Minute, Pasts: map[string]*monitor.PastReader{},
-		Searches: map[string]monitor.OpenRepository{}}, nodes, refresh, map[string]turn{}}
+	b := board{&monitor.Board{MaxAge: 2*refresh + time.Minute, Pasts: map[string]*page.PastReader{},
+		Searches: map[string]page.OpenRepository{}}, nodes, refresh, map[string]turn{}}
 	for _, n := range nodes {
 		n.withReach = true
 		t := make(turn, 1)

@@ -23,7 +23,7 @@ func TestAWatchThatPullsSurvivesTheLine(t *testing.T) {
 	p := newPair(t, sshtest.Options{Dir: served, ReadOnly: true})
 	publish := func() { require.NoError(t, os.CopyFS(served, newer{os.DirFS("repo"), served})) }
 	publish()
-	source, err := transport.OpenWith(p.url(), transport.Options{Timeout: time.Millisecond})
+	source, err := transport.Open(p.url(), transport.Options{Timeout: time.Millisecond})
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)

@@ -176,7 +176,7 @@ func beginTargets(ctx context.Context, targets []site.Address, to transport.Opti
 	var results []transport.TargetResult
 	to.MayBegin = true
 	for _, where := range targets {
-		place, err := transport.OpenWith(where.String(), to)
+		place, err := transport.Open(where.String(), to)
 		if err != nil {
 			return nil, err
 		}

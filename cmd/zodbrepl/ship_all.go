@@ -100,7 +100,7 @@ func (o olderChains) send(ctx context.Context, results []transport.TargetResult)
 }
 
 func (o olderChains) sendTo(ctx context.Context, target site.Address, r *transport.TargetResult) error {
-	place, err := transport.OpenWith(target.String(), o.to)
+	place, err := transport.Open(target.String(), o.to)
 	if err != nil {
 		return err
 	}
@@ -202,7 +202,7 @@ func (o olderChains) openDonor(ctx context.Context, where, configured site.Addre
 	to := o.to
 	to.MayBegin = true // a new target has no chains
 	if configured.Key != "" && configured.Key != where.Key {
-		place, err := transport.OpenWith(where.String(), to)
+		place, err := transport.Open(where.String(), to)
 		if err != nil {
 			return nil, err
 		}
@@ -211,7 +211,7 @@ func (o olderChains) openDonor(ctx context.Context, where, configured site.Addre
 		}
 		place.Close()
 	}
-	return transport.OpenWith(configured.String(), to)
+	return transport.Open(configured.String(), to)
 }
 
 // reportUnsent names the chains that were not sent, once for each cause. It returns the faults, and warns of the rest.

@@ -54,7 +54,7 @@ func (r recorder) afterShipment(ctx context.Context, shipped []transport.TargetR
 			continue
 		}
 		all.Go(func() {
-			if place, err := transport.OpenWith(target.String(), r.to); err == nil { // the shipment has opened it
+			if place, err := transport.Open(target.String(), r.to); err == nil { // the shipment has opened it
 				defer place.Close()
 				r.keeper(target, place, r.to.Log).AfterShipment(ctx)
 			}

@@ -22,7 +22,7 @@ import (
 
 // ask returns what the target shows of its site now.
 func (s *offsite) ask() siterecord.Report {
-	place, err := transport.OpenWith(s.words["READ"], transport.Options{})
+	place, err := transport.Open(s.words["READ"], transport.Options{})
 	require.NoError(s.t, err)
 	defer place.Close()
 	r, err := siterecord.Ask(s.t.Context(), place, siterecord.AskOptions{})

@@ -76,7 +76,7 @@ func TestReadingAHeaderRequestsOnlyTheHeader(t *testing.T) {
 					return
 				}
 
-				place, err := transport.OpenWith(url, transport.Options{})
+				place, err := transport.Open(url, transport.Options{})
 				require.NoError(t, err)
 				defer place.Close()
 				deltas, _ := filepath.Glob("repo/*.deltafsz")

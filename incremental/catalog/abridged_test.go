@@ -100,7 +100,7 @@ func requireSameAnswers(t *testing.T, repo backend.Dir, tids []filestorage.TID, 
 		all := map[string]any{}
 		for _, tid := range append(tids, 0) {
 			res, err := restore.Recover(t.Context(),
-				restore.RecoverOptions{Source: repo, Stdout: io.Discard, At: restore.MomentAt(tid)})
+				restore.RecoverOptions{Source: repo, Stdout: io.Discard, At: catalog.MomentAt(tid)})
 			all["recover "+tid.String()] = fmt.Sprint(res.Chain, res.Size, fault.ExitCode(err))
 		}
 		c, err := catalog.Read(t.Context(), repo, catalog.Options{})
@@ -321,7 +321,7 @@ func TestAnOutputIsComparedWithAnAbridgedChainThatEndsWithoutAnEntry(t *testing.
 	require.NoError(t, os.WriteFile(out, v.Bytes(), 0o644))
 	require.ErrorIs(t, withRecent(0, func() error {
 		_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo, Output: out,
-			At: restore.MomentAt(incs[1].Entry.Data.LastTID)})
+			At: catalog.MomentAt(incs[1].Entry.Data.LastTID)})
 		return err
 	}), fault.Diverged)
 }
@@ -356,7 +356,7 @@ func TestARecoveryReadsOnlyTheEndsOfTheChainsThatItDoesNotNeed(t *testing.T) {
 		src := counting{v.Repo, new(atomic.Int64)}
 		require.NoError(t, withRecent(0, func() error {
 			_, err := restore.Recover(t.Context(),
-				restore.RecoverOptions{Source: src, Stdout: io.Discard, At: restore.MomentAt(tid)})
+				restore.RecoverOptions{Source: src, Stdout: io.Discard, At: catalog.MomentAt(tid)})
 			return err
 		}))
 		require.LessOrEqual(t, src.entries.Load(), int64(needed*(1+deltas)+5*count))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/fault"
 )
 
@@ -20,6 +21,16 @@ type Moment struct {
 	Before bool `json:"-"`
 	// BeforeTID reports that this was a tid, which is the one after TID.
 	BeforeTID bool `json:"-"`
+}
+
+// MomentAt returns the moment whose last transaction is tid.
+func MomentAt(tid filestorage.TID) Moment { return Moment{TID: tid, Time: tid.Time()} }
+
+// MomentOf returns the moment of a tid or a time.
+func MomentOf(v moment.Value) Moment {
+	_, last := v.Span()
+	return Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before,
+		BeforeTID: v.TID != 0 && v.Before}
 }
 
 func (m Moment) String() string {

@@ -128,7 +128,7 @@ func TestARecoveryGivesTheSameAfterAnyRemoval(t *testing.T) {
 				return nil
 			},
 			"repozo -k": func(t *testing.T, dir backend.Dir) error {
-				return retention.RemoveBefore(t.Context(), dir, f.full, slog.New(slog.DiscardHandler))
+				return retention.RemoveBefore(t.Context(), dir, f.full, slog.New(slog.DiscardHandler), nil)
 			},
 			"all without an object lock": func(t *testing.T, dir backend.Dir) error {
 				needs, err := retention.Needed(t.Context(), dir, f.full.Entry.Name, history.Name{})

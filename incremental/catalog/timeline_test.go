@@ -72,7 +72,7 @@ func requireTrue(t *testing.T, src backend.Source, line *catalog.Timeline, tids 
 		}
 		if r, _ := line.At(tid); r.Kind != catalog.Unexamined && tid <= line.Last() {
 			_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: src, Stdout: io.Discard,
-				At: restore.MomentAt(tid)})
+				At: catalog.MomentAt(tid)})
 			require.Equal(t, isDrawn, err == nil, "%s in %v: %v", tid, ranges, err)
 			require.Equal(t, isDrawn, r.Kind.Recoverable())
 		}

@@ -18,7 +18,7 @@ func TestOnlyAnExaminationThatStopsItsRenewalsCounts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			store := s3test.StartMemory(t)
 			synctest.Test(t, func(t *testing.T) {
-				place, err := transport.OpenWith(store.URL("bucket"), transport.Options{MayBegin: true})
+				place, err := transport.Open(store.URL("bucket"), transport.Options{MayBegin: true})
 				require.NoError(t, err)
 				defer place.Close()
 				allow := func(p s3test.Interceptor) { store.With(func(c *s3test.Contents) { c.Intercept = p }) }

@@ -29,14 +29,6 @@ var facts = []struct {
 	holds:  WantsPatches,
 	clear:  func(h *Hint) { SetWantsPatches(h, false) },
 }, {
-	stored: `"readers of patches":"all"`,
-	set:    func(h *Hint) { SetPatchObstacle(h, "") },
-	holds:  hasObstacle(""),
-}, {
-	stored: `"readers of patches":"an old standby"`,
-	set:    func(h *Hint) { SetPatchObstacle(h, "an old standby") },
-	holds:  hasObstacle("an old standby"),
-}, {
 	stored: `"forwarded damage":"damaged-objects"`,
 	set:    func(h *Hint) { SetForwardedDamage(h, finding.DamagedObjects) },
 	holds:  func(h Hint) bool { return ForwardedDamage(h) == finding.DamagedObjects },
@@ -89,13 +81,6 @@ var facts = []struct {
 	holds: func(h Hint) bool { return WasUnmounted(h) && Mount(h).ID == "[1 2]" },
 }}
 
-func hasObstacle(want string) func(Hint) bool {
-	return func(h Hint) bool {
-		obstacle, isKnown := PatchObstacle(h)
-		return isKnown && obstacle == want
-	}
-}
-
 func TestFactsKeepTheirStoredBytes(t *testing.T) {
 	for _, fact := range facts {
 		t.Run(fact.stored, func(t *testing.T) {
@@ -117,6 +102,18 @@ func TestFactsKeepTheirStoredBytes(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAHintWithFactsThatAreNoLongerWrittenIsRead(t *testing.T) {
+	t.Setenv(nodename.Variable, "db1")
+	dir := backend.Dir(t.TempDir())
+	stored := `{"host":"db1","exclusive":"/mnt/vault","migrated":true,"older_standby":true,` +
+		`"told":{"patches":"yes","readers of patches":"an old standby"}}`
+	require.NoError(t, backend.WriteFile(t.Context(), dir, "hints/"+TargetPrefix+"1", []byte(stored)))
+
+	h := OfTarget(t.Context(), dir, "/mnt/vault")
+	require.True(t, h.Older)
+	require.True(t, WantsPatches(h))
 }
 
 func TestWarningsAreStoredBesideFacts(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"zodbrepl/filestorage/patch"
 )
 
-// PatchFormat is the format of a full backup with a Patch, of its deltas, and of a promotion that makes one of them
-// stale. A program that does not know it refuses the log, and so removes no base and recovers nothing stale.
+// PatchFormat is the format of a full backup with a Patch, and of its deltas. A program that does not know it refuses
+// the log, and so removes no base. Releases 1.0 to 1.2 also gave it to a promotion that made one of those stale.
 const PatchFormat = 2
 
 // Patch describes the second content that the file of a full backup may have: its difference from the chain before

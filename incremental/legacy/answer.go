@@ -1,6 +1,7 @@
 package legacy
 
 import (
+	"context"
 	"fmt"
 	"hash/fnv"
 	"regexp"
@@ -46,19 +47,19 @@ func (a answer) node() string {
 
 // Status has the fields of repository.StandbyStatus that an answer has.
 type Status struct {
-	Node    string `json:"node"`
-	Host    string `json:"host"`
-	Data    string `json:"data"`
-	Lineage string `json:"lineage"`
-	Epoch   int    `json:"epoch"`
-	Role    string `json:"role"`
+	Node    string
+	Host    string
+	Data    string
+	Lineage string
+	Epoch   int
+	Role    string
 	// Entry is a history.Locator in Epoch; the increment may be of an earlier epoch.
-	Entry history.Ref `json:"entry,omitzero"`
+	Entry history.Ref
 	history.Boundary
-	Applied   time.Time `json:"applied_at,omitzero"`
-	Condition string    `json:"condition_name"`
-	Message   string    `json:"message,omitempty"`
-	Updated   time.Time `json:"updated_at,omitzero"`
+	Applied   time.Time
+	Condition string
+	Message   string
+	Updated   time.Time
 }
 
 func (a answer) status() Status {
@@ -79,4 +80,11 @@ func Statuses(src backend.Source) (all []Status) {
 		}
 	}
 	return all
+}
+
+// ReadAnswer returns what the standby with the Data.fs at a path of a host has reported last.
+func ReadAnswer(ctx context.Context, src backend.Source, host, data string) (Status, error) {
+	var a answer
+	err := readNotice(ctx, src, answerName(host, data), &a)
+	return a.status(), err
 }

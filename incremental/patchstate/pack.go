@@ -11,8 +11,7 @@ import (
 )
 
 const (
-	hintsDir = "hints"
-	packHint = hintsDir + "/pack"
+	packHint = "hints/pack"
 	maxHint  = 1 << 20
 )
 

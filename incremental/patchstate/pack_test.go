@@ -32,3 +32,12 @@ func TestAPackDescribesItsPatchOrWhyItHasNone(t *testing.T) {
 		require.Equal(t, want, pack.String())
 	}
 }
+
+func TestAPackKeepsTheReasonThatAnEarlierReleaseHasStored(t *testing.T) {
+	repo := backend.Dir(t.TempDir())
+	stored := `{"file": "a.fsz", "stored_bytes": 900, "patch_obstacle": "the standby b runs an earlier release"}`
+	require.NoError(t, backend.WriteFile(t.Context(), repo, packHint, []byte(stored)))
+
+	want := &Pack{File: "a.fsz", Stored: 900, Obstacle: "the standby b runs an earlier release"}
+	require.Equal(t, want, LastPack(t.Context(), repo))
+}

@@ -6,8 +6,8 @@ import (
 	"io/fs"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 	"zodbrepl/restore/browse/graph"
 	"zodbrepl/restore/browse/timeline"
 )
@@ -156,7 +156,7 @@ func (x *retrieval) isMomentWithin(ctx context.Context, backup *timeline.File) b
 	if x.At.TID == 0 {
 		return false
 	}
-	l, err := restore.Locate(ctx, backup.Repository, x.At)
+	l, err := catalog.Locate(ctx, backup.Repository, x.At)
 	return err == nil && !l.Ends
 }
 

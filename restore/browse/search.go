@@ -9,7 +9,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 	"zodbrepl/restore/browse/graph"
 	"zodbrepl/restore/browse/timeline"
 )
@@ -102,7 +101,7 @@ func (s *Search) EachFile(ctx context.Context, use func(f *timeline.File, found 
 		return err
 	}
 
-	if !errors.Is(err, restore.ErrMomentMissing) { // else no backup is older than Data.fs
+	if !errors.Is(err, catalog.ErrMomentMissing) { // else no backup is older than Data.fs
 		s.Answer.AddProblem("", err)
 	}
 	if ctx.Err() != nil {
@@ -174,7 +173,7 @@ func (s *Search) enter(ctx context.Context, f *timeline.File) (found *graph.Foun
 // failure returns the error of a search that has ended without the object. err is that of its last file, or nil.
 func (s *Search) failure(err error) error {
 	switch {
-	case err == nil, s.read != nil && errors.Is(err, restore.ErrMomentMissing): // no backup is older than Data.fs
+	case err == nil, s.read != nil && errors.Is(err, catalog.ErrMomentMissing): // no backup is older than Data.fs
 		return s.NotFound()
 	case s.read != nil:
 		return fault.New(nil, "%s does not have %s%s; the search has failed", s.read[0], s.Name,

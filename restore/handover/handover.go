@@ -27,7 +27,7 @@ type Options struct {
 	Repository backend.Dir
 	Blobs      incremental.BlobOptions // of the last backup
 	// Patches is incremental.BackupOptions.Patches of the last backup.
-	Patches func(context.Context) (isWanted bool, obstacle string)
+	Patches func(context.Context) bool
 	// Place is what the standby follows; it may be the repository itself.
 	Place backend.Place
 	// PlaceName identifies Place in the offer, which other hosts read: without a key or other options of this host.

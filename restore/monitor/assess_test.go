@@ -11,6 +11,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/node"
@@ -115,7 +116,7 @@ func TestTheProblemsFollowFromTheFacts(t *testing.T) {
 			require.Len(t, v.Findings, len(c.want))
 			for i, f := range v.Findings {
 				require.Regexp(t, "(?s)^"+c.want[i], f.Level.String()+" "+f.Text+" "+f.Next)
-				require.Equal(t, v.Level, Worst(v.Level, f.Level))
+				require.Equal(t, v.Level, triage.Worst(v.Level, f.Level))
 			}
 		})
 	}

@@ -23,8 +23,8 @@ type Site struct {
 	Status *Status `json:"node_status,omitempty"` // nil: it could not be read
 
 	// Only the page shows these. Past is nil until it was read.
-	Past *Past   `json:"-"`
-	Late []Delay `json:"-"` // times in which a standby lacked something
+	Past *page.Past   `json:"-"`
+	Late []page.Delay `json:"-"` // times in which a standby lacked something
 
 	isOld        bool // the Status could not be refreshed
 	isUnpolled   bool // the watch has not read its source to the end lately
@@ -33,8 +33,8 @@ type Site struct {
 
 // Sites is the answer to GET /status.
 type Sites struct {
-	Level     Level  `json:"level"` // the worst of all
-	Databases []Site `json:"databases"`
+	Level     triage.Level `json:"level"` // the worst of all
+	Databases []Site       `json:"databases"`
 }
 
 // Board has the last known state of each database of this host, and answers with it over HTTP. It reads memory only:
@@ -43,9 +43,9 @@ type Board struct {
 	// MaxAge is the age from which on a state proves nothing any more: its level is at best UNKNOWN.
 	MaxAge time.Duration
 	// Pasts read what only the page shows, by the name of the database.
-	Pasts map[string]*PastReader
+	Pasts map[string]*page.PastReader
 	// Searches open the repositories that the page searches, by the name of the database.
-	Searches map[string]OpenRepository
+	Searches map[string]page.OpenRepository
 	// Live is the live backup of the only database; nil: none runs in this process.
 	Live *Live
 
@@ -83,11 +83,11 @@ func (b *Board) Sites(now time.Time) Sites {
 		}
 		if first != nil {
 			v := verdictOf(append(first, listOf(s.Findings)...), s.Summary)
-			if s.Findings = v.Findings; Worst(v.Level, s.Level) == v.Level {
+			if s.Findings = v.Findings; triage.Worst(v.Level, s.Level) == v.Level {
 				s.Level, s.Summary = v.Level, v.Summary
 			}
 		}
-		all.Level = Worst(all.Level, s.Level)
+		all.Level = triage.Worst(all.Level, s.Level)
 	}
 	return all
 }
@@ -157,7 +157,7 @@ func (b *Board) Handler() http.Handler {
 	})
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, q *http.Request) {
 		all, code := b.Sites(time.Now()), http.StatusOK
-		if all.Level >= Critical {
+		if all.Level >= triage.Critical {
 			code = http.StatusServiceUnavailable
 		}
 		respond(w, q, code, all, all.String())

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/restore/monitor"
 )
 
@@ -13,21 +14,21 @@ import (
 func TestAnOldStatusIsUnknown(t *testing.T) {
 	now := time.Now()
 	b := &monitor.Board{MaxAge: time.Minute}
-	set := func(storage string, level monitor.Level, age time.Duration) {
+	set := func(storage string, level triage.Level, age time.Duration) {
 		b.Set(monitor.Site{Storage: storage, Read: now.Add(-age),
 			Verdict: monitor.Verdict{Level: level, Summary: "as read"}, Status: &monitor.Status{}})
 	}
-	set("fresh", monitor.OK, time.Minute)
-	set("old", monitor.OK, 61*time.Second)
-	require.Equal(t, monitor.Unknown, b.Sites(now).Level)
-	set("bad", monitor.Critical, time.Hour)
+	set("fresh", triage.OK, time.Minute)
+	set("old", triage.OK, 61*time.Second)
+	require.Equal(t, triage.Unknown, b.Sites(now).Level)
+	set("bad", triage.Critical, time.Hour)
 	b.Set(monitor.Site{Storage: "unread"})
 	all := b.Sites(now)
-	require.Equal(t, monitor.Critical, all.Level)
+	require.Equal(t, triage.Critical, all.Level)
 	require.Equal(t, "fresh OK - as read\nold UNKNOWN - the status could not be refreshed for 1m1s\n"+
 		"bad CRITICAL - as read\nunread UNKNOWN - the status is being read for the first time", all.String())
 	require.Equal(t, "the status could not be refreshed for 1h0m0s", all.Databases[2].Findings[0].Text)
 	require.NotNil(t, all.Databases[2].Status, "the last known one is shown")
-	set("old", monitor.OK, 0)
-	require.Equal(t, monitor.OK, b.Sites(now).Databases[1].Level)
+	set("old", triage.OK, 0)
+	require.Equal(t, triage.OK, b.Sites(now).Databases[1].Level)
 }

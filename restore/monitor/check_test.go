@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -30,7 +31,7 @@ func checkMaster(t *testing.T, p *restoretest.Pair, after time.Duration) (monito
 }
 
 // found returns the level and the findings of a verdict, each with a remedy.
-func found(t *testing.T, v monitor.Verdict) (monitor.Level, []string) {
+func found(t *testing.T, v monitor.Verdict) (triage.Level, []string) {
 	t.Helper()
 	var texts []string
 	for _, f := range v.Findings {
@@ -44,7 +45,7 @@ func TestACheckOfAMasterFindsWhatIsNotCopied(t *testing.T) {
 	p := restoretest.Following(t)
 	s, v := checkMaster(t, p, 24*time.Hour)
 	level, texts := found(t, v)
-	require.Equal(t, monitor.OK, level, texts)
+	require.Equal(t, triage.OK, level, texts)
 	require.Empty(t, texts, "a quiet database is protected")
 	require.Len(t, s.Copies, 3)
 	require.Equal(t, []bool{false, false, true}, []bool{s.Copies[0].Standby, s.Copies[1].Standby, s.Copies[2].Standby})
@@ -54,7 +55,7 @@ func TestACheckOfAMasterFindsWhatIsNotCopied(t *testing.T) {
 	before := p.G.Size()
 	p.Grow(3)
 	s, v = checkMaster(t, p, 20*time.Minute)
-	require.Equal(t, monitor.OK, v.Level, "less than half of the limit")
+	require.Equal(t, triage.OK, v.Level, "less than half of the limit")
 	for _, c := range s.Copies {
 		require.EqualValues(t, 3, c.Missing)
 		require.Equal(t, p.G.Size()-before, c.Bytes)
@@ -62,11 +63,11 @@ func TestACheckOfAMasterFindsWhatIsNotCopied(t *testing.T) {
 	}
 	_, v = checkMaster(t, p, 40*time.Minute)
 	level, texts = found(t, v)
-	require.Equal(t, monitor.Warning, level)
+	require.Equal(t, triage.Warning, level)
 	require.Len(t, texts, 2, "the standby may take longer")
 	_, v = checkMaster(t, p, 90*time.Minute)
 	level, texts = found(t, v)
-	require.Equal(t, monitor.Critical, level)
+	require.Equal(t, triage.Critical, level)
 	require.Regexp(t, "^"+p.Repo.String()+" has been missing 3 transactions for 1h30m", texts[0])
 
 	p.Backup()
@@ -81,7 +82,7 @@ func TestACheckOfAMasterFindsWhatIsNotCopied(t *testing.T) {
 	p.Ship()
 	_, v = checkMaster(t, p, 3*time.Hour)
 	level, texts = found(t, v)
-	require.Equal(t, monitor.Critical, level)
+	require.Equal(t, triage.Critical, level)
 	require.Len(t, texts, 1)
 	require.Contains(t, texts[0], p.Data+" has been missing 3 transactions")
 	require.Contains(t, v.Findings[0].Next, "zodbrepl watch runs on the standby")
@@ -116,7 +117,7 @@ func TestACheckFindsADataFsThatIsNotTheOneThatWasBackedUp(t *testing.T) {
 		t.Helper()
 		s, v := checkMaster(t, p, 0)
 		level, texts := found(t, v)
-		require.Equal(t, monitor.Critical, level)
+		require.Equal(t, triage.Critical, level)
 		require.Len(t, texts, 1, "one cause is one finding")
 		require.Contains(t, texts[0], "Data.fs was replaced or rolled back")
 		_, err := incremental.Backup(t.Context(), incremental.BackupOptions{Data: p.G.Path(), Repository: p.Repo})
@@ -151,7 +152,7 @@ func TestACheckFindsADataFsThatIsNotTheOneThatWasBackedUp(t *testing.T) {
 	other.Repo, other.Shipped = p.Repo, p.Shipped
 	_, v := checkMaster(t, other, 0)
 	level, texts := found(t, v)
-	require.Equal(t, monitor.Critical, level, "it is the repository of another database: %s", texts)
+	require.Equal(t, triage.Critical, level, "it is the repository of another database: %s", texts)
 }
 
 func TestWhatACheckCannotReadIsUnknown(t *testing.T) {
@@ -159,7 +160,7 @@ func TestWhatACheckCannotReadIsUnknown(t *testing.T) {
 	require.NoError(t, os.Rename(string(p.Shipped), string(p.Shipped)+".away"))
 	s, v := checkMaster(t, p, 0)
 	level, texts := found(t, v)
-	require.Equal(t, monitor.Unknown, level)
+	require.Equal(t, triage.Unknown, level)
 	require.Len(t, texts, 1)
 	require.True(t, s.Copies[1].Unknown)
 	require.Equal(t, "none", s.Condition.Name, "the master may go on")
@@ -168,18 +169,18 @@ func TestWhatACheckCannotReadIsUnknown(t *testing.T) {
 
 	p.Grow(1)
 	_, v = checkMaster(t, p, 2*time.Hour)
-	require.Equal(t, monitor.Critical, v.Level, "the other repository lacks something")
+	require.Equal(t, triage.Critical, v.Level, "the other repository lacks something")
 
 	require.NoError(t, os.Mkdir(string(p.Shipped), 0o755))
 	_, v = checkMaster(t, p, 0)
 	level, texts = found(t, v)
-	require.Equal(t, monitor.Critical, level)
+	require.Equal(t, triage.Critical, level)
 	require.Contains(t, texts[0], "the repository has no backup yet")
 	require.Contains(t, v.Findings[0].Next, "check its path and its mount")
 
 	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path()})
 	require.NoError(t, err)
-	require.Equal(t, monitor.Unknown, s.Check(monitor.Limits{}, p.Now()).Level, "no copy is known")
+	require.Equal(t, triage.Unknown, s.Check(monitor.Limits{}, p.Now()).Level, "no copy is known")
 }
 
 // slow is a repository that needs time to answer. The master goes on meanwhile.
@@ -228,7 +229,7 @@ func TestACheckOfAMasterFindsItsSuccessor(t *testing.T) {
 	require.NoError(t, err)
 	s, v := checkMaster(t, p, 0)
 	level, texts := found(t, v)
-	require.Equal(t, monitor.Critical, level)
+	require.Equal(t, triage.Critical, level)
 	require.Equal(t, "superseded", s.Condition.Name)
 	require.Contains(t, texts[0], "superseded")
 }
@@ -277,7 +278,7 @@ func TestAnUndeliveredPromotionIsNotAnotherOnes(t *testing.T) {
 		{Source: p.Repo, Local: string(p.Repo)}, {Source: p.Shipped, Local: string(p.Shipped)}}})
 	require.NoError(t, err)
 	level, texts := found(t, s.Check(monitor.Limits{Age: time.Hour}, s.LastTime))
-	require.Equal(t, monitor.Warning, level, "the next backup delivers it: %s", texts)
+	require.Equal(t, triage.Warning, level, "the next backup delivers it: %s", texts)
 	require.Len(t, texts, 1)
 	require.Empty(t, s.Others)
 }
@@ -285,33 +286,33 @@ func TestAnUndeliveredPromotionIsNotAnotherOnes(t *testing.T) {
 func TestACheckOfAStandby(t *testing.T) {
 	p := restoretest.Following(t)
 	limits := monitor.Limits{Age: time.Minute, Lag: time.Hour}
-	check := func(source backend.Source, after time.Duration) (monitor.Level, []string) {
+	check := func(source backend.Source, after time.Duration) (triage.Level, []string) {
 		s := statusOf(t, p.Data, source)
-		require.Equal(t, monitor.Critical, s.Check(limits, p.Clock).Level, "no watch runs")
+		require.Equal(t, triage.Critical, s.Check(limits, p.Clock).Level, "no watch runs")
 		s.LockedBy = 1
 		return found(t, s.Check(limits, p.Clock.Add(after)))
 	}
 	level, texts := check(p.Shipped, 24*time.Hour)
-	require.Equal(t, monitor.OK, level, texts)
+	require.Equal(t, triage.OK, level, texts)
 	p.Step(1)
 	p.Step(1)
 	level, _ = check(p.Shipped, 20*time.Minute)
-	require.Equal(t, monitor.OK, level)
+	require.Equal(t, triage.OK, level)
 	level, _ = check(p.Shipped, 45*time.Minute)
-	require.Equal(t, monitor.Warning, level)
+	require.Equal(t, triage.Warning, level)
 	level, texts = check(p.Shipped, 2*time.Hour)
-	require.Equal(t, monitor.Critical, level)
+	require.Equal(t, triage.Critical, level)
 	require.Contains(t, texts[0], "2 entries are not applied for 2h")
 	level, _ = check(backend.Dir(p.Dir+"/missing"), 0)
-	require.Equal(t, monitor.Unknown, level)
+	require.Equal(t, triage.Unknown, level)
 }
 
 func TestADiskThatFillsUp(t *testing.T) {
 	for _, c := range []struct {
 		free, full int64
-		level      monitor.Level
-	}{{20 << 30, 10 << 30, monitor.OK}, {5 << 30, 10 << 30, monitor.Warning}, {100 << 20, 10, monitor.Critical},
-		{0, 10, monitor.Critical}} {
+		level      triage.Level
+	}{{20 << 30, 10 << 30, triage.OK}, {5 << 30, 10 << 30, triage.Warning}, {100 << 20, 10, triage.Critical},
+		{0, 10, triage.Critical}} {
 		repo := monitor.Copy{Where: "repo", LastTID: 1, Free: &c.free, Full: c.full}
 		s := monitor.Status{Role: "none", Copies: []monitor.Copy{repo}}
 		require.Equal(t, c.level, s.Check(monitor.Limits{Free: 1 << 30}, time.Now()).Level)
@@ -324,9 +325,9 @@ func TestADiskThatWillBeFullSoon(t *testing.T) {
 		s := monitor.Status{Role: role, LockedBy: 1, Copies: []monitor.Copy{{Where: "repo", LastTID: 1, Free: &free,
 			Daily: &daily, FullAt: now.AddDate(0, 0, 4)}}}
 		level, texts := found(t, s.Check(monitor.Limits{Full: 7 * 24 * time.Hour}, now))
-		require.Equal(t, monitor.Warning, level)
+		require.Equal(t, triage.Warning, level)
 		require.Equal(t, []string{"repo: 20.00 GiB are free, and the repository grows by 5.00 GiB a day"}, texts)
-		require.Equal(t, monitor.OK, s.Check(monitor.Limits{Full: 3 * 24 * time.Hour}, now).Level)
+		require.Equal(t, triage.OK, s.Check(monitor.Limits{Full: 3 * 24 * time.Hour}, now).Level)
 	}
 }
 
@@ -349,7 +350,7 @@ func TestAStandbyThatHasMovedIsOneCopy(t *testing.T) {
 	require.NoError(t, os.MkdirAll(p.Repo.Path("standby"), 0o755))
 	require.NoError(t, os.WriteFile(p.Repo.Path(name), old, 0o644))
 	s, v := checkMaster(t, p, 24*time.Hour)
-	require.Equal(t, monitor.OK, v.Level, v.Findings)
+	require.Equal(t, triage.OK, v.Level, v.Findings)
 	require.Len(t, s.Copies, 3)
 }
 
@@ -441,7 +442,7 @@ func TestACheckFindsAHostThatWentBack(t *testing.T) {
 		t.Helper()
 		s, v := checkMaster(t, p, 0)
 		level, texts := found(t, v)
-		require.Equal(t, monitor.Critical, level)
+		require.Equal(t, triage.Critical, level)
 		require.Contains(t, texts[0], "went back to an older state")
 		require.Contains(t, v.Findings[0].Next, "zodbrepl promote on a standby")
 		require.Empty(t, s.Others, "there is no other host")
@@ -476,7 +477,7 @@ func TestACheckOfAStandbyCountsTheBlobsThatItLacks(t *testing.T) {
 
 func TestACheckOfAMasterShowsTheDamageThatAStandbyHasFound(t *testing.T) {
 	p := restoretest.Following(t)
-	check := func() (monitor.Level, []string) {
+	check := func() (triage.Level, []string) {
 		_, err := p.Watch()
 		require.NoError(t, err)
 		_, v := checkMaster(t, p, 0)
@@ -486,11 +487,11 @@ func TestACheckOfAMasterShowsTheDamageThatAStandbyHasFound(t *testing.T) {
 	require.NoError(t, record.Add(t.Context(),
 		finding.New(finding.DamagedObjects, finding.Broad, p.Data, fault.New(nil, "an object cannot be read"))))
 	level, texts := check()
-	require.Equal(t, monitor.Warning, level)
+	require.Equal(t, triage.Warning, level)
 	require.Contains(t, texts[0], "damaged-objects")
 	require.NoError(t, record.Clear(t.Context(), finding.DamagedObjects, finding.Broad))
 	level, texts = check()
-	require.Equal(t, monitor.OK, level, texts)
+	require.Equal(t, triage.OK, level, texts)
 }
 
 // The notifications ask Uncleared.
@@ -499,14 +500,14 @@ func TestWhatIsUnclearedIsWhatACheckFindsCritical(t *testing.T) {
 		kind     finding.Kind
 		depth    finding.Depth
 		inTarget bool
-		want     monitor.Level
+		want     triage.Level
 	}{
-		"a damaged repository":         {finding.DamagedRepository, finding.Broad, false, monitor.Critical},
-		"a damaged target":             {finding.DamagedRepository, finding.Broad, true, monitor.Critical},
-		"blobs of this node":           {finding.DamagedBlobs, finding.Broad, false, monitor.Critical},
-		"blobs of another node":        {finding.DamagedBlobs, finding.Broad, true, monitor.OK},
-		"what another host has sent":   {finding.DamagedObjects, finding.Recent, false, monitor.OK},
-		"a backup without blobs warns": {finding.BlobsLeftOut, finding.Recent, false, monitor.Warning},
+		"a damaged repository":         {finding.DamagedRepository, finding.Broad, false, triage.Critical},
+		"a damaged target":             {finding.DamagedRepository, finding.Broad, true, triage.Critical},
+		"blobs of this node":           {finding.DamagedBlobs, finding.Broad, false, triage.Critical},
+		"blobs of another node":        {finding.DamagedBlobs, finding.Broad, true, triage.OK},
+		"what another host has sent":   {finding.DamagedObjects, finding.Recent, false, triage.OK},
+		"a backup without blobs warns": {finding.BlobsLeftOut, finding.Recent, false, triage.Warning},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := restoretest.Following(t)
@@ -516,7 +517,7 @@ func TestWhatIsUnclearedIsWhatACheckFindsCritical(t *testing.T) {
 			_, v := checkMaster(t, p, 0)
 			require.Equal(t, c.want, v.Level)
 			err := monitor.Uncleared(t.Context(), monitor.StatusOptions{Data: p.G.Path(), Places: places})
-			if c.want != monitor.Critical {
+			if c.want != triage.Critical {
 				require.NoError(t, err)
 				return
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -39,7 +40,7 @@ func TestRewordingDoesNotChangeWhatIsCompleted(t *testing.T) {
 func TestAStatusThatCannotBeReadIsUnknown(t *testing.T) {
 	err := &fs.PathError{Op: "open", Path: "/srv/Data.fs", Err: fs.ErrPermission}
 	v := monitor.UnreadableVerdict(err)
-	require.Equal(t, monitor.Unknown, v.Level)
+	require.Equal(t, triage.Unknown, v.Level)
 	require.Equal(t, err.Error(), v.Summary)
 	require.Contains(t, completed(v), "check the owner and the permissions of /srv/Data.fs")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
@@ -19,7 +20,7 @@ import (
 func requireWarning(t *testing.T, v monitor.Verdict, pattern string) {
 	t.Helper()
 	require.Len(t, v.Findings, 1)
-	require.Equal(t, monitor.Warning, v.Level)
+	require.Equal(t, triage.Warning, v.Level)
 	require.Regexp(t, pattern, v.Findings[0].Text+" "+v.Findings[0].Next)
 }
 

@@ -209,7 +209,7 @@ func Uncleared(ctx context.Context, o StatusOptions) error {
 	}
 	a.assessDrill()
 	a.assessRecords()
-	if all := a.Distinct(); len(all) > 0 && all[0].Level != Warning {
+	if all := a.Distinct(); len(all) > 0 && all[0].Level != triage.Warning {
 		return fault.New(nil, "%s", all[0].Text).About(all[0].About).Remedy("%s", all[0].Next)
 	}
 	return nil

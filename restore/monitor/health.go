@@ -29,9 +29,9 @@ type Health struct {
 	Storage string
 
 	// Past is what only the page shows; nil: nothing.
-	Past *PastReader
+	Past *page.PastReader
 	// Search opens the repository that the page searches; nil: none.
-	Search OpenRepository
+	Search page.OpenRepository
 
 	// Clients returns the ZEO clients that read the standby; nil: none can.
 	Clients func() node.Clients
@@ -54,11 +54,11 @@ type Health struct {
 	steps      hints.Durations  // how long each step took that applied something
 	stepped    time.Time        // when the step before ended, or the poll began
 	newest     *history.Record
-	polling    time.Time // when the last poll of the source began
-	listed     time.Time // when the poll began that listed the source last
-	current    time.Time // when the listing was made that had nothing new; zero: never
-	arrived    time.Time // when an increment was last applied, by this watch or before
-	late       []Delay   // times of the last day in which the standby lacked something for longer than lateFrom
+	polling    time.Time    // when the last poll of the source began
+	listed     time.Time    // when the poll began that listed the source last
+	current    time.Time    // when the listing was made that had nothing new; zero: never
+	arrived    time.Time    // when an increment was last applied, by this watch or before
+	late       []page.Delay // times of the last day in which the standby lacked something for longer than lateFrom
 	changed    chan struct{}
 	followed   chan struct{}
 }

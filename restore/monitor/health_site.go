@@ -9,17 +9,18 @@ import (
 	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/monitor/page"
 )
 
 // lateFrom is the lag from which on it is remembered: a picture of a day shows no shorter one.
 const lateFrom = time.Minute
 
 // lately returns the times of the last day in which the standby lacked something, up to now. h.mu is held.
-func (h *Health) lately() []Delay {
+func (h *Health) lately() []page.Delay {
 	now := h.now()
-	late := slices.DeleteFunc(slices.Clone(h.late), func(d Delay) bool { return now.Sub(d.Until) > 24*time.Hour })
+	late := slices.DeleteFunc(slices.Clone(h.late), func(d page.Delay) bool { return now.Sub(d.Until) > 24*time.Hour })
 	if !h.current.IsZero() && now.Sub(h.current) > lateFrom {
-		late = append(late, Delay{Since: h.current, Until: now})
+		late = append(late, page.Delay{Since: h.current, Until: now})
 	}
 	return late
 }

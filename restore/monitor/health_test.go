@@ -246,7 +246,6 @@ func TestHealthOverHTTP(t *testing.T) {
 		{"it is no master", "GET", "/role?is=promoted", "", 503, "standby\n"},
 		{"it is neither", "GET", "/role?is=master", "", 503, "standby\n"},
 		{"a role that there is not", "GET", "/role?is=primary", "", 400, "unknown role"},
-		{"health with the keys of the first release", "GET", "/healthz?format=json", "", 200, `"reason": "current"`},
 		{"nothing may be sent", "POST", "/healthz", "", 405, ""},
 		{"the page", "GET", "/", "", 200, "<h1>All is well</h1>"},
 		{"no other path", "GET", "/x", "", 404, ""},

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
@@ -66,13 +67,13 @@ func TestPacksDoNotHideThatBackupsHaveStopped(t *testing.T) {
 	p.Forward(45 * time.Minute)
 	packAll(t, p)
 	_, v := checkMaster(t, p, 0)
-	require.Equal(t, monitor.OK, v.Level, "the next backup is not late yet: %v", v.Findings)
+	require.Equal(t, triage.OK, v.Level, "the next backup is not late yet: %v", v.Findings)
 
 	p.Forward(45 * time.Minute)
 	packAll(t, p)
 	_, v = checkMaster(t, p, 0)
 	level, texts := found(t, v)
-	require.Equal(t, monitor.Critical, level)
+	require.Equal(t, triage.Critical, level)
 	require.Regexp(t, "^"+p.Repo.String()+" has been missing .* for 1h3", texts[0])
 }
 

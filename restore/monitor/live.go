@@ -193,7 +193,7 @@ func (l *Live) Trouble() (err error, isOver bool) {
 	var texts []string
 	next, all := fault.Step{}, l.Findings()
 	for _, f := range all {
-		if f.Level == Critical {
+		if f.Level == triage.Critical {
 			texts, next = append(texts, f.Text), cmp.Or(next, f.step)
 		}
 	}

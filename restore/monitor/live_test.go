@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 )
@@ -15,32 +16,32 @@ import (
 func TestALiveBackupIsInTroubleWhenCommitsDoNotArriveForTooLong(t *testing.T) {
 	for name, c := range map[string]struct {
 		do   func(l *monitor.Live)
-		now  monitor.Level // at once
-		late monitor.Level // after MaxLag
+		now  triage.Level // at once
+		late triage.Level // after MaxLag
 	}{
-		"all is well": {func(*monitor.Live) {}, monitor.OK, monitor.OK},
-		"a target is away": {func(l *monitor.Live) { l.Arrives("target", errors.New("away")) }, monitor.Warning,
-			monitor.Critical},
+		"all is well": {func(*monitor.Live) {}, triage.OK, triage.OK},
+		"a target is away": {func(l *monitor.Live) { l.Arrives("target", errors.New("away")) }, triage.Warning,
+			triage.Critical},
 		"a target is back": {func(l *monitor.Live) {
 			l.Arrives("target", errors.New("away"))
 			l.Arrives("target", nil)
-		}, monitor.OK, monitor.OK},
-		"a target hangs": {func(l *monitor.Live) { l.Read(time.Now()) }, monitor.OK, monitor.Critical},
+		}, triage.OK, triage.OK},
+		"a target hangs": {func(l *monitor.Live) { l.Read(time.Now()) }, triage.OK, triage.Critical},
 		"a commit came during a delivery": {func(l *monitor.Live) {
 			first := time.Now()
 			l.Read(first)
 			time.Sleep(time.Millisecond)
 			l.Read(time.Now())
 			l.Delivered("target", first)
-		}, monitor.OK, monitor.Critical},
+		}, triage.OK, triage.Critical},
 		"everything is delivered": {func(l *monitor.Live) {
 			l.Read(time.Now())
 			l.Delivered("target", time.Now())
-		}, monitor.OK, monitor.OK},
-		"the backup fails": {func(l *monitor.Live) { l.BackedUp(errors.New("full")) }, monitor.Warning,
-			monitor.Critical},
-		"a prune is at work": {func(l *monitor.Live) { l.BackedUp(fault.Busy) }, monitor.OK, monitor.OK},
-		"a handover":         {func(l *monitor.Live) { l.Paused(true) }, monitor.Warning, monitor.Critical},
+		}, triage.OK, triage.OK},
+		"the backup fails": {func(l *monitor.Live) { l.BackedUp(errors.New("full")) }, triage.Warning,
+			triage.Critical},
+		"a prune is at work": {func(l *monitor.Live) { l.BackedUp(fault.Busy) }, triage.OK, triage.OK},
+		"a handover":         {func(l *monitor.Live) { l.Paused(true) }, triage.Warning, triage.Critical},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -49,15 +50,15 @@ func TestALiveBackupIsInTroubleWhenCommitsDoNotArriveForTooLong(t *testing.T) {
 				require.False(t, isOver, "it is not known yet")
 				l.Arrives("target", nil)
 				c.do(l)
-				for _, want := range []monitor.Level{c.now, c.late} {
-					level := monitor.OK
+				for _, want := range []triage.Level{c.now, c.late} {
+					level := triage.OK
 					for _, f := range l.Findings() {
-						level = monitor.Worst(level, f.Level)
+						level = triage.Worst(level, f.Level)
 					}
 					require.Equal(t, want, level)
 					trouble, isOver := l.Trouble()
-					require.Equal(t, want == monitor.Critical, trouble != nil)
-					require.Equal(t, want == monitor.OK, isOver)
+					require.Equal(t, want == triage.Critical, trouble != nil)
+					require.Equal(t, want == triage.OK, isOver)
 					time.Sleep(2 * time.Minute)
 				}
 			})

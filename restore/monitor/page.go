@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/units"
@@ -30,7 +31,7 @@ func Page(host string, all Sites, now time.Time) ([]byte, error) {
 func (s Site) forPage(now time.Time) page.Database {
 	d := page.Database{Storage: s.Storage, Level: s.Level, Role: "Role not known", Read: s.Read, Past: s.Past,
 		Problems: listOf(s.Findings), Late: s.Late, IsSearchable: s.isSearchable}
-	if s.Level == OK {
+	if s.Level == triage.OK {
 		d.Notes = append(d.Notes, s.Summary)
 	}
 	if s.Status == nil {
@@ -186,7 +187,7 @@ func drillFact(s Status, at func(time.Time) page.Moment) page.Fact {
 		f.Value = "failed"
 		f.Detail = at(d.Started).Ago() + "; that damage is over"
 	case !d.OK:
-		f.Value, f.Detail, f.Level = "failed", at(d.Started).Ago(), Critical
+		f.Value, f.Detail, f.Level = "failed", at(d.Started).Ago(), triage.Critical
 	default:
 		f.Value = at(d.Started).Ago()
 		f.Detail = "it took " + units.Duration(time.Duration(d.Moments[0].Seconds*float64(time.Second)))

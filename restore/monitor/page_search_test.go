@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/monitor/page"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -34,7 +35,7 @@ func searched(t *testing.T, user string, descriptions ...string) (*monitor.Board
 }
 
 func boardOf(v *restoretest.Vault) *monitor.Board {
-	return &monitor.Board{Searches: map[string]monitor.OpenRepository{
+	return &monitor.Board{Searches: map[string]page.OpenRepository{
 		"main": func(context.Context) (backend.Place, []string, error) { return v.Repo, []string{"-r", "/b"}, nil },
 	}}
 }

@@ -13,9 +13,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/monitor/page"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 )
@@ -24,11 +26,11 @@ import (
 func TestForeignTextInThePageIsText(t *testing.T) {
 	const evil = "\"><script>alert(1)</script><img src=x onerror='alert(2)'>\u202eevil\x1b[2J\xff"
 	now := time.Now()
-	v := monitor.Verdict{Level: monitor.Critical, Summary: evil, Findings: []monitor.Finding{
-		{Level: monitor.Critical, Text: evil, Next: evil}}}
+	v := monitor.Verdict{Level: triage.Critical, Summary: evil, Findings: []monitor.Finding{
+		{Level: triage.Critical, Text: evil, Next: evil}}}
 	s := monitor.Status{Data: evil, Role: evil, Lineage: evil, Copies: []monitor.Copy{{Where: evil, Problem: evil}}}
 	s.Drill = &repository.Drill{Repository: evil}
-	past := monitor.Past{Problem: evil, Recent: []monitor.Commit{{Time: now, User: evil, Description: evil}}}
+	past := page.Past{Problem: evil, Recent: []page.Commit{{Time: now, User: evil, Description: evil}}}
 	site := monitor.Site{Storage: evil, Verdict: v, Status: &s, Past: &past}
 	b, err := monitor.Page(evil, monitor.Sites{Level: v.Level, Databases: []monitor.Site{site, site}}, now)
 	require.NoError(t, err)
@@ -77,7 +79,7 @@ func TestEachAlternativeOfANextStepHasItsLine(t *testing.T) {
 			report := monitor.Report{Message: "a\nnext: b", Next: c.next}
 			require.Equal(t, want, strings.Split(report.String(), "\n")[1:])
 
-			f := monitor.Finding{Level: monitor.Critical, Text: "a problem", Next: c.next}
+			f := monitor.Finding{Level: triage.Critical, Text: "a problem", Next: c.next}
 			site := monitor.Site{Verdict: monitor.Verdict{Findings: []monitor.Finding{f, f}}}
 			b, err := monitor.Page("bms1", monitor.Sites{Databases: []monitor.Site{site}}, time.Now())
 			require.NoError(t, err)
@@ -93,7 +95,7 @@ func TestEachAlternativeOfANextStepHasItsLine(t *testing.T) {
 func TestNoLabelOfTheAxisIsCloseToNow(t *testing.T) {
 	now := time.Now()
 	for days, want := range map[int][]string{1: {"1 hour"}, 6: {"1 day"}, 30: {"1 day", "1 week"}} {
-		past := monitor.Past{Chains: []monitor.ChainSpan{{Increments: []monitor.Made{
+		past := page.Past{Chains: []page.ChainSpan{{Increments: []page.Made{
 			{At: now.Add(-time.Duration(days) * 24 * time.Hour)}}}}}
 		b, err := monitor.Page("bms1", monitor.Sites{Databases: []monitor.Site{
 			{Status: &monitor.Status{}, Past: &past}}}, now)
@@ -124,13 +126,13 @@ func TestThePageShowsThatALiveBackupRuns(t *testing.T) {
 
 func TestThePageOfALongHistoryIsSmall(t *testing.T) {
 	now := time.Now()
-	past := monitor.Past{}
+	past := page.Past{}
 	for range 20 {
-		c := monitor.ChainSpan{}
+		c := page.ChainSpan{}
 		for i := range 1000 {
 			at := now.Add(-time.Duration(20000-1000*len(past.Chains)-i) * time.Minute)
-			c.Increments = append(c.Increments, monitor.Made{At: at, Stored: 1000})
-			past.Delays = append(past.Delays, monitor.Delay{Since: at.Add(-time.Minute), Until: at})
+			c.Increments = append(c.Increments, page.Made{At: at, Stored: 1000})
+			past.Delays = append(past.Delays, page.Delay{Since: at.Add(-time.Minute), Until: at})
 		}
 		past.Chains = append(past.Chains, c)
 	}
@@ -152,9 +154,9 @@ func TestThePageOfALongHistoryIsSmall(t *testing.T) {
 func TestAWrongClockIsDrawn(t *testing.T) {
 	now := time.Now()
 	for _, at := range []time.Time{now, now.AddDate(0, 1, 0), now.AddDate(-300, 0, 0), {}} {
-		past := monitor.Past{Delays: []monitor.Delay{{Since: at, Until: now}, {Since: now, Until: at}}}
+		past := page.Past{Delays: []page.Delay{{Since: at, Until: now}, {Since: now, Until: at}}}
 		for _, made := range []time.Time{at, now.Add(-time.Hour), at} {
-			past.Chains = append(past.Chains, monitor.ChainSpan{Increments: []monitor.Made{{At: made}, {At: at}}})
+			past.Chains = append(past.Chains, page.ChainSpan{Increments: []page.Made{{At: made}, {At: at}}})
 		}
 		b, err := monitor.Page("bms1", monitor.Sites{Databases: []monitor.Site{
 			{Status: &monitor.Status{}, Past: &past}}}, now)
@@ -238,10 +240,10 @@ func TestThePageShowsWhatTheNextPruneRemoves(t *testing.T) {
 func TestAPlaceThatHangsKeepsNobodyFromThePage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun, free := make(chan bool, 9), make(chan bool)
-		r := &monitor.PastReader{Read: func() monitor.Past {
+		r := &page.PastReader{Read: func() page.Past {
 			begun <- true
 			<-free
-			return monitor.Past{Problem: "read"}
+			return page.Past{Problem: "read"}
 		}}
 		require.Nil(t, r.Last())
 		<-begun
@@ -251,7 +253,7 @@ func TestAPlaceThatHangsKeepsNobodyFromThePage(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, "read", r.Last().Problem)
 	})
-	require.Nil(t, (*monitor.PastReader)(nil).Last())
+	require.Nil(t, (*page.PastReader)(nil).Last())
 }
 
 func TestAWatchThatHasJustBegunIsNoEmergency(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/monitor/page"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 )
@@ -47,10 +48,10 @@ const green = `aria-label="OK"`
 func TestALaterVisitShowsNewDataOrTheTimeOfTheOld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		user, takes := "first", time.Second
-		b := &monitor.Board{MaxAge: time.Minute, Pasts: map[string]*monitor.PastReader{"main": {
-			Read: func() monitor.Past {
-				p := monitor.Past{Recent: []monitor.Commit{{User: user}},
-					Chains: []monitor.ChainSpan{{Increments: []monitor.Made{{At: time.Now()}}}}}
+		b := &monitor.Board{MaxAge: time.Minute, Pasts: map[string]*page.PastReader{"main": {
+			Read: func() page.Past {
+				p := page.Past{Recent: []page.Commit{{User: user}},
+					Chains: []page.ChainSpan{{Increments: []page.Made{{At: time.Now()}}}}}
 				time.Sleep(takes)
 				return p
 			}}}}
@@ -127,7 +128,7 @@ func TestNoMarkIsGreenBesideAProblem(t *testing.T) {
 		"zodbrepl verify -r " + p.Shipped.String(): pageOf(t, monitor.Site{Past: &damaged,
 			Status: &monitor.Status{Copies: []monitor.Copy{{Where: p.Shipped.String()}}}}, now),
 		"cannot read the history: denied": pageOf(t, monitor.Site{Status: fine(),
-			Past: &monitor.Past{Problem: "denied"}}, now),
+			Past: &page.Past{Problem: "denied"}}, now),
 	} {
 		require.Contains(t, page, shown)
 		require.NotContains(t, page, green, shown)
@@ -188,7 +189,6 @@ func TestThePageDescribesACopyAsStatusDoes(t *testing.T) {
 
 func TestThePageReadsOnlyTheEndsOfAnOldChainThatHasAllItsFiles(t *testing.T) {
 	defer func(usual int) { catalog.Recent = usual }(catalog.Recent)
-	catalog.Recent = 1
 	p := restoretest.Following(t)
 	p.Step(1, restoretest.AsFull)
 	p.Step(1)
@@ -197,10 +197,12 @@ func TestThePageReadsOnlyTheEndsOfAnOldChainThatHasAllItsFiles(t *testing.T) {
 	p.Forward(48 * time.Hour)
 	p.Step(1, restoretest.AsFull)
 	p.Step(1)
-	both := func() (skimmed monitor.Past) {
+	both := func() (skimmed page.Past) {
+		catalog.Recent = 1000
 		whole := monitor.ReadPast(t.Context(), "", p.Repo, retention.Options{}, p.Clock)
-		skimmed = monitor.SkimPast(t.Context(), "", p.Repo, retention.Options{}, p.Clock)
-		words := func(past monitor.Past) string {
+		catalog.Recent = 1
+		skimmed = monitor.ReadPast(t.Context(), "", p.Repo, retention.Options{}, p.Clock)
+		words := func(past page.Past) string {
 			page := pageOf(t, monitor.Site{Status: &monitor.Status{}, Past: &past}, p.Clock)
 			return regexp.MustCompile(`<path class="delta"[^>]*>`).ReplaceAllString(page, "")
 		}

@@ -45,7 +45,7 @@ func Preflight(ctx context.Context, o PreflightOptions) Verdict {
 		within(v, 2*o.Limit, "one of the repositories", func(v *triage.List) { p.checkHistory(ctx, v) })
 	}
 	verdict := verdictOf(*v, "")
-	if verdict.Level == OK {
+	if verdict.Level == triage.OK {
 		verdict.Summary = fmt.Sprintf("ready to be %s, repositories %d", p.role(), len(p.sites))
 	}
 	return verdict
@@ -118,8 +118,8 @@ func (p *preflight) checkSites(ctx context.Context, v *triage.List) {
 	checks.Wait()
 	for i, s := range p.sites {
 		for _, f := range found[i] {
-			if s.later != "" && f.Level > Warning {
-				f.Level, f.Text = Warning, fmt.Sprintf("%s (this host needs it when it is %s)", f.Text, s.later)
+			if s.later != "" && f.Level > triage.Warning {
+				f.Level, f.Text = triage.Warning, fmt.Sprintf("%s (this host needs it when it is %s)", f.Text, s.later)
 			}
 			*v = append(*v, f)
 		}
@@ -135,7 +135,7 @@ func within(v *triage.List, limit time.Duration, what string, check func(*triage
 		return found, nil
 	}, nil)
 	if err != nil {
-		v.Note(Unknown, "check the mount and its server, then run the check again", "%s is unresponsive", what)
+		v.Note(triage.Unknown, "check the mount and its server, then run the check again", "%s is unresponsive", what)
 	}
 	*v = append(*v, findings...)
 	return err == nil

@@ -25,7 +25,7 @@ func (p *preflight) checkBlobs(ctx context.Context, v *triage.List) {
 	switch {
 	case p.follows && errors.Is(err, fs.ErrNotExist): // watch makes it
 	case err != nil:
-		v.Note(Critical, "check that the blob directory is mounted, and that the user who runs ZEO may read it",
+		v.Note(triage.Critical, "check that the blob directory is mounted, and that the user who runs ZEO may read it",
 			"the blob directory cannot be read: %s", err)
 	case p.follows:
 		checkWritable(v, p.Blobs)
@@ -58,12 +58,12 @@ func (p *preflight) openBlobs(ctx context.Context, v *triage.List) {
 	})
 	switch {
 	case err != nil:
-		v.Note(Critical, "run the backup as the user that runs ZEO, or as one who may read all blobs",
+		v.Note(triage.Critical, "run the backup as the user that runs ZEO, or as one who may read all blobs",
 			"a blob cannot be read: %s", err)
 	case opened == 0 && some == "all":
 		p.checkNoBlobs(ctx, v)
 	default:
-		v.Note(OK, "", "%s: %s blobs can be read (%d)", p.Blobs, some, opened)
+		v.Note(triage.OK, "", "%s: %s blobs can be read (%d)", p.Blobs, some, opened)
 	}
 }
 
@@ -73,12 +73,12 @@ func (p *preflight) checkNoBlobs(ctx context.Context, v *triage.List) {
 	defer cancel()
 	switch has, known := hasBlobs(ctx, p.Data); {
 	case has:
-		v.Note(Critical, "check the path of the blob directory, and whether its file system is mounted",
+		v.Note(triage.Critical, "check the path of the blob directory, and whether its file system is mounted",
 			"%s has no blob, but Data.fs refers to blobs", p.Blobs)
 	case known:
-		v.Note(OK, "", "%s has no blob yet", p.Blobs)
+		v.Note(triage.OK, "", "%s has no blob yet", p.Blobs)
 	default:
-		v.Note(OK, "", "%s has no blob; it is not known whether Data.fs refers to any", p.Blobs)
+		v.Note(triage.OK, "", "%s has no blob; it is not known whether Data.fs refers to any", p.Blobs)
 	}
 }
 

@@ -40,7 +40,7 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 		return
 	}
 	if !p.known && p.couldFollow() && s.Condition.Name == node.ConditionRefused {
-		v.Note(OK, "", "%s: this host is checked as a standby with a copy of Data.fs; if the master has moved "+
+		v.Note(triage.OK, "", "%s: this host is checked as a standby with a copy of Data.fs; if the master has moved "+
 			"here instead, its first backup needs --adopt", s.Condition.Message)
 		p.follows = true
 		p.checkServer(v)
@@ -71,19 +71,19 @@ func (p *preflight) checkHistory(ctx context.Context, v *triage.List) {
 		case another[c.Where]:
 			p.checkShared(ctx, v, c.Where)
 		case c.unlogged == onlyRepozo:
-			v.Note(OK, "", "%s has repozo backups, which the next backup continues", c.Where)
+			v.Note(triage.OK, "", "%s has repozo backups, which the next backup continues", c.Where)
 		case c.unlogged == noBackupYet:
-			v.Note(OK, "", "%s is empty, and will get a full backup", c.Where)
+			v.Note(triage.OK, "", "%s is empty, and will get a full backup", c.Where)
 		case c.unlogged == noIncrement && i > 0:
-			v.Note(OK, "", "%s has no complete backup yet, and will get one", c.Where)
+			v.Note(triage.OK, "", "%s has no complete backup yet, and will get one", c.Where)
 		case c.Problem != "":
 			a.assessProblem(c)
 		case c.Standby:
-			v.Note(OK, "", "%s follows as a standby", c.Where)
+			v.Note(triage.OK, "", "%s follows as a standby", c.Where)
 		case i == 0 || s.Copies[0].unlogged == noBackupYet: // nothing has compared it
 			p.checkShared(ctx, v, c.Where)
 		default:
-			v.Note(OK, "", "%s has the same history", c.Where)
+			v.Note(triage.OK, "", "%s has the same history", c.Where)
 		}
 	}
 	if _, err := os.ReadDir(p.Blobs); err != nil && p.Blobs != "" { // checkBlobs has reported it
@@ -121,13 +121,13 @@ func (p *preflight) checkShared(ctx context.Context, v *triage.List, where strin
 	case err != nil && !(shares && p.follows): // a standby only reads there
 		fail(v, err)
 	case shares:
-		v.Note(OK, "", "%s has the history of %s", where, p.Data)
+		v.Note(triage.OK, "", "%s has the history of %s", where, p.Data)
 	default:
 		unused := "an empty directory"
 		if strings.HasPrefix(where, "s3://") {
 			unused = "an unused prefix"
 		}
-		v.Note(Critical, "give the repository of this database, or "+unused,
+		v.Note(triage.Critical, "give the repository of this database, or "+unused,
 			"%s has the history of another database than %s", where, p.Data)
 	}
 }
@@ -136,7 +136,7 @@ func (p *preflight) checkShared(ctx context.Context, v *triage.List, where strin
 func (p *preflight) checkFollowed(ctx context.Context, v *triage.List) {
 	i := slices.IndexFunc(p.sites, func(s *site) bool { return s.where == p.From })
 	if i < 0 {
-		v.Note(Critical, "give the repository with --from, or in the configuration",
+		v.Note(triage.Critical, "give the repository with --from, or in the configuration",
 			"no repository is configured for this standby to follow")
 		return
 	}
@@ -145,11 +145,11 @@ func (p *preflight) checkFollowed(ctx context.Context, v *triage.List) {
 	}
 	from := p.sites[i].place
 	if backend.AbilitiesOf(from).Has(backend.IsSealed) {
-		v.Note(Critical, "give this host recovery.key", "%s cannot be followed: %s", from, backend.ErrSealed)
+		v.Note(triage.Critical, "give this host recovery.key", "%s cannot be followed: %s", from, backend.ErrSealed)
 		return
 	}
 	if backend.AbilitiesOf(from).Has(backend.IsArchive) {
-		v.Note(Warning, "for a failover, follow a target that creates files exclusively",
+		v.Note(triage.Warning, "for a failover, follow a target that creates files exclusively",
 			"%s is an archive: no promotion is decided there", from)
 	}
 	verdict, sight := standby.Look(ctx, from, p.state)
@@ -173,7 +173,7 @@ func (p *preflight) checkFollowed(ctx context.Context, v *triage.List) {
 	case p.exists && !p.known:
 		p.checkShared(ctx, v, from.String())
 	default:
-		v.Note(OK, "", "%s can be followed", from)
+		v.Note(triage.OK, "", "%s can be followed", from)
 	}
 	p.checkRoom(ctx, v, repository.ReadLog(from), sight.Line().At)
 }
@@ -206,7 +206,7 @@ func (p *preflight) checkRoom(ctx context.Context, v *triage.List, log *history.
 		fail(v, err)
 	} else if facts.Free >= 0 && facts.Free < newest.Data.Position {
 		free, full := units.CompareBytes(facts.Free, newest.Data.Position)
-		v.Note(Critical, "free some space on that disk",
+		v.Note(triage.Critical, "free some space on that disk",
 			"the disk of %s has %s free, but a full backup needs %s", p.Data, free, full)
 	}
 }

@@ -49,7 +49,7 @@ func (p *preflight) checkNode(ctx context.Context, v *triage.List) {
 		if p.From == "" {
 			p.From = followed
 		} else if followed != "" && followed != p.From {
-			v.Note(Warning, "check which repository is correct, and give it to both watch and check with --from",
+			v.Note(triage.Warning, "check which repository is correct, and give it to both watch and check with --from",
 				"watch last followed %s, but the configured repository is %s", p.state.Source, p.From)
 		}
 		p.checkServer(v)
@@ -66,7 +66,7 @@ func (p *preflight) checkServer(v *triage.List) {
 	}
 	if held && !isZodbrepl(pid) { // such as a watch
 		e := &filestorage.LockedError{Path: p.Data + ".lock", PID: pid}
-		v.Note(Critical, "stop that process and disable its automatic start: no ZEO server may run on a "+
+		v.Note(triage.Critical, "stop that process and disable its automatic start: no ZEO server may run on a "+
 			"standby (to identify the process: "+e.Find()+")", "%s", e)
 	}
 }
@@ -96,15 +96,15 @@ func (p *preflight) checkAccount(v *triage.List) {
 		if u, err := user.LookupId(name); err == nil {
 			name = u.Username
 		}
-		v.Note(Warning, "run the check as "+name, "%s belongs to %s, but the permissions of another user were checked",
-			path, name)
+		v.Note(triage.Warning, "run the check as "+name,
+			"%s belongs to %s, but the permissions of another user were checked", path, name)
 	}
 	if p.follows {
 		for _, path := range []string{filepath.Dir(p.Data), p.Data, p.Data + ".lock", node.StatePath(p.Data)} {
 			checkWritable(v, path)
 		}
 	} else if p.Repository != "" && !(auditstate.Used{Data: p.Data}).CanRecord(backend.Dir(p.Repository)) {
-		v.Note(OK, "", "%s: %s", unrecorded, unrecordedNext)
+		v.Note(triage.OK, "", "%s: %s", unrecorded, unrecordedNext)
 	}
 }
 
@@ -112,8 +112,8 @@ func (p *preflight) checkAccount(v *triage.List) {
 func checkWritable(v *triage.List, path string) {
 	err := unix.Faccessat(unix.AT_FDCWD, path, unix.W_OK, unix.AT_EACCESS)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		v.Note(Critical, "change the owner to the user that runs ZEO", "this account cannot write to %s: %s", path,
-			err)
+		v.Note(triage.Critical, "change the owner to the user that runs ZEO",
+			"this account cannot write to %s: %s", path, err)
 	}
 }
 

@@ -52,7 +52,8 @@ func (p *preflight) checkSite(ctx context.Context, v *triage.List, s *site) {
 			if isWritten && errors.Is(denial, netfs.ErrOtherUser) {
 				v.Add(triage.Failure.Early().With(fault.NextStep(denial)), "", "%s", denial)
 			}
-			v.Note(OK, "", "%s is read-only for this account: the master cannot see the status of this standby", place)
+			v.Note(triage.OK, "",
+				"%s is read-only for this account: the master cannot see the status of this standby", place)
 			return
 		}
 	}
@@ -70,24 +71,24 @@ func (p *preflight) checkSite(ctx context.Context, v *triage.List, s *site) {
 		if backend.AbilitiesOf(place).Has(backend.StoresObjects) {
 			clocks = "the clock of this host"
 		}
-		v.Note(Warning, "synchronize "+clocks+" with NTP, for example with chrony",
+		v.Note(triage.Warning, "synchronize "+clocks+" with NTP, for example with chrony",
 			"%s: its clock is %s %s that of this host", place, units.Elapsed(ahead.Abs()), side)
 	}
 	if facts.Apart {
-		v.Note(Warning, "make new files inherit the group of the directory: chmod g+s",
+		v.Note(triage.Warning, "make new files inherit the group of the directory: chmod g+s",
 			"%s: new files of this account do not get the group of the directory, so its members cannot read them",
 			place)
 	}
 	for _, extension := range facts.Lacks {
-		v.Note(Warning, "use the sshd of OpenSSH on that server", "%s: the server does not support %s: %s", place,
-			extension, without[extension])
+		v.Note(triage.Warning, "use the sshd of OpenSSH on that server",
+			"%s: the server does not support %s: %s", place, extension, without[extension])
 	}
 	p.checkFree(v, place, facts, p.nextFull+p.newBlobs(ctx, place, local))
 	if local != "" {
 		p.checkDirectory(v, s, local)
 	}
-	if !slices.ContainsFunc(*v, func(f triage.Problem) bool { return f.Level != OK }) {
-		v.Note(OK, "", "%s can be written and read", place)
+	if !slices.ContainsFunc(*v, func(f triage.Problem) bool { return f.Level != triage.OK }) {
+		v.Note(triage.OK, "", "%s can be written and read", place)
 	}
 }
 
@@ -153,11 +154,11 @@ func (p *preflight) checkDirectory(v *triage.List, s *site, dir string) {
 	groups, err := other.GroupIds()
 	switch {
 	case fi.Mode()&0o070 != 0o070 || fi.Mode()&fs.ModeSetgid == 0:
-		v.Note(Warning, "chmod 2775 "+fault.Quote(dir),
+		v.Note(triage.Warning, "chmod 2775 "+fault.Quote(dir),
 			"%s: %s and this account both write there, which its mode %s does not allow", dir, other.Username,
 			fi.Mode())
 	case err == nil && !slices.Contains(groups, strconv.Itoa(int(owner.Gid))):
-		v.Note(Warning, fmt.Sprintf("add the owner to the group: usermod --append --groups %d %s", owner.Gid,
+		v.Note(triage.Warning, fmt.Sprintf("add the owner to the group: usermod --append --groups %d %s", owner.Gid,
 			fault.Quote(other.Username)),
 			"%s belongs to %s, who is not in the directory's group and cannot read the files of this account", dir,
 			other.Username)

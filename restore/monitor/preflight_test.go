@@ -13,6 +13,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -53,7 +54,7 @@ func TestAPlaceThatHangsIsUnknownAndTheOthersAreTried(t *testing.T) {
 				return place, filepath.Join(dir, name), nil
 			}})
 		close(released)
-		require.Equal(t, monitor.Unknown, v.Level)
+		require.Equal(t, triage.Unknown, v.Level)
 		require.Equal(t, "hangs is unresponsive", v.Summary)
 		require.NotEmpty(t, v.Findings[0].Next)
 		target := filepath.Join(dir, "target")
@@ -82,7 +83,7 @@ func TestAStaleRepositoryIsFoundBeforeItsHostIsTheMasterAgain(t *testing.T) {
 	v := monitor.Preflight(t.Context(), monitor.PreflightOptions{Data: f.Former, Repository: string(p.Repo),
 		From: string(p.Shipped), Limit: time.Minute,
 		Open: func(name string) (backend.Place, string, error) { return backend.Dir(name), name, nil }})
-	require.Equal(t, monitor.Warning, v.Level)
+	require.Equal(t, triage.Warning, v.Level)
 	require.Contains(t, v.Summary, string(p.Repo)+" holds a stale history")
 
 	_, err = standby.Promote(t.Context(), standby.PromoteOptions{Data: f.Former, Source: p.Shipped, Now: p.Now})

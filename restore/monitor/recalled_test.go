@@ -54,7 +54,7 @@ func (p bucketPair) advance(n int) (last incremental.BackupResult) {
 }
 
 func (p bucketPair) open(where string) backend.Place {
-	place, err := transport.OpenWith(where, transport.Options{})
+	place, err := transport.Open(where, transport.Options{})
 	require.NoError(p.t, err)
 	p.t.Cleanup(func() { place.Close() })
 	return place

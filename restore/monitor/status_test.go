@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -359,5 +360,5 @@ func TestAStandbyIsNotAskedToBackUpIntoALogWithoutIncrements(t *testing.T) {
 	s := statusOf(t, p.Data, source)
 	require.False(t, s.Follows())
 	require.Empty(t, s.Copies[0].Next)
-	require.Equal(t, monitor.Critical, s.Check(monitor.Limits{}, p.Clock).Level)
+	require.Equal(t, triage.Critical, s.Check(monitor.Limits{}, p.Clock).Level)
 }

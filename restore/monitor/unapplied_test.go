@@ -12,6 +12,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -30,13 +31,13 @@ func TestAStandbyThatLacksCommitsOfALiveBackupIsLate(t *testing.T) {
 	_, err := p.Watch()
 	require.NoError(t, err)
 	s, v := check()
-	require.Equal(t, monitor.OK, v.Level)
+	require.Equal(t, triage.OK, v.Level)
 	require.Equal(t, node.ConditionCurrent, s.Condition.Name)
 
 	had := p.State().Applied.Position
 	j.Commit(2)
 	s, v = check()
-	require.Equal(t, monitor.Critical, v.Level)
+	require.Equal(t, triage.Critical, v.Level)
 	require.Contains(t, v.Summary, "the newest commits of a live backup are not applied for")
 	require.Equal(t, node.ConditionBehind, s.Condition.Name)
 	require.Equal(t, j.End().Position-had, s.PendingBytes)
@@ -63,5 +64,5 @@ func TestACopyOfAnEmptyDataFsLacksWhatWasCommittedSince(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 1, s.Copies[0].Missing)
 	v := s.Check(monitor.Limits{Age: time.Minute}, s.LastTime.Add(time.Hour))
-	require.Equal(t, monitor.Critical, v.Level)
+	require.Equal(t, triage.Critical, v.Level)
 }

@@ -9,20 +9,6 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// Level is a state in the convention of monitoring plug-ins. Its value is their exit code.
-type Level = triage.Level
-
-// The levels.
-const (
-	OK       = triage.OK
-	Warning  = triage.Warning
-	Critical = triage.Critical
-	Unknown  = triage.Unknown
-)
-
-// Worst returns the level that counts of several. What is not known may be as bad as anything but CRITICAL.
-func Worst(levels ...Level) Level { return triage.Worst(levels...) }
-
 // Limits say when a database is not protected well enough. Beyond them it is CRITICAL, from the half on WARNING.
 type Limits struct {
 	Age  time.Duration // of the oldest transaction that a repository of the master lacks
@@ -40,9 +26,9 @@ type Limits struct {
 
 // Finding is one thing that is wrong, and what to do about it.
 type Finding struct {
-	Level Level  `json:"level"`
-	Text  string `json:"finding"`
-	Next  string `json:"remedy,omitempty"`
+	Level triage.Level `json:"level"`
+	Text  string       `json:"finding"`
+	Next  string       `json:"remedy,omitempty"`
 
 	step  fault.Step // Next with its commands
 	about string     // the Where of the copy that it concerns; "": none
@@ -96,10 +82,10 @@ func measured(label string) string {
 
 // Verdict is what monitoring gets to know of one database.
 type Verdict struct {
-	Level    Level     `json:"level"`
-	Summary  string    `json:"summary"`
-	Findings []Finding `json:"findings"` // the gravest first
-	Measures []Measure `json:"measures"`
+	Level    triage.Level `json:"level"`
+	Summary  string       `json:"summary"`
+	Findings []Finding    `json:"findings"` // the gravest first
+	Measures []Measure    `json:"measures"`
 }
 
 // verdictOf returns the verdict on a list of problems. The gravest one replaces the summary.

@@ -16,6 +16,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
@@ -68,7 +69,7 @@ func (s site) requireAt(repo backend.Dir, tid filestorage.TID, want []byte, kind
 	var out bytes.Buffer
 	o := restore.RecoverOptions{Source: repo, Stdout: &out}
 	if tid != 0 {
-		o.At = restore.MomentAt(tid)
+		o.At = catalog.MomentAt(tid)
 	}
 	_, err := restore.Recover(s.t.Context(), o)
 	require.ErrorIs(s.t, err, kind)
@@ -332,7 +333,7 @@ func TestADamagedTidLeavesOutNoTransactionSilently(t *testing.T) {
 			}
 			var log bytes.Buffer
 			_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: s.Repo, Stdout: io.Discard,
-				At: restore.MomentAt(moment), Log: slog.New(slog.NewTextHandler(&log, nil))})
+				At: catalog.MomentAt(moment), Log: slog.New(slog.NewTextHandler(&log, nil))})
 			require.NoError(t, err)
 			require.Contains(t, log.String(), "repozo -R -D")
 			_, isKnown := finding.Open(t.Context(), s.G.Path(), nil).Get(finding.UnorderedTIDs)

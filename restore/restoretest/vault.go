@@ -14,6 +14,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
@@ -97,7 +98,7 @@ func (v *Vault) Increments() []repository.Increment {
 func (v *Vault) At(tid filestorage.TID) ([]byte, error) {
 	var b bytes.Buffer
 	_, err := restore.Recover(v.T.Context(), restore.RecoverOptions{Source: v.Repo, Stdout: &b,
-		At: restore.MomentAt(tid)})
+		At: catalog.MomentAt(tid)})
 	return b.Bytes(), err
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
@@ -233,7 +234,7 @@ func TestWhatAPackHasRemovedIsReplayedAndRecovered(t *testing.T) {
 	for tid, want := range map[filestorage.TID][]byte{moment: d.saved, removed: old} {
 		out := filepath.Join(t.TempDir(), "Data.fs")
 		_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: d.Shipped, Output: out,
-			At: restore.MomentAt(tid)})
+			At: catalog.MomentAt(tid)})
 		require.NoError(t, err)
 		restoretest.RequireSame(t, want, restoretest.Read(t, out))
 	}

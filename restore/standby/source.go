@@ -175,22 +175,3 @@ func (s *source) zeros(ctx context.Context, r history.Record, own history.Zeros)
 	}
 	return zeros, nil
 }
-
-// staleFormat returns the greatest format of the increments that a promotion leaves behind, if they can be read.
-// Release 10db72c takes a chain whose entries it does not understand for one of repozo, and would recover it.
-func (s *source) staleFormat(ctx context.Context, sight history.Sight, fork history.Name) int {
-	format := history.Format
-	for at := sight.Line().At; at.Compare(fork) > 0; {
-		last, ok, _ := s.log.NewestIncrement(ctx, at)
-		if !ok || last.Compare(fork) <= 0 {
-			break
-		}
-		format = max(format, last.Format)
-		full, ok, _ := s.log.FullOf(ctx, last)
-		if !ok {
-			break
-		}
-		at = *full.Previous
-	}
-	return format
-}

@@ -99,8 +99,7 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 		view := s.view(sight)
 		view.NoDrain = false
 		drained := view.Node.Role == history.Standby && history.Judge(history.Promote, view).Step == v.Step
-		format := s.source.staleFormat(ctx, sight, s.state.current.Applied.Entry.Name)
-		return s.keepEntry(ctx, v.Entry.Name, drained, format)
+		return s.keepEntry(ctx, v.Entry.Name, drained)
 	}
 	if err := s.publisher.publish(ctx, s.state.current.Promoting.Entry); err != nil {
 		return err
@@ -113,7 +112,7 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 const mostLed = 32
 
 // keepEntry puts the promoted entry into the state.
-func (s *follower) keepEntry(ctx context.Context, name history.Name, drained bool, format int) error {
+func (s *follower) keepEntry(ctx context.Context, name history.Name, drained bool) error {
 	if s.local.file != nil {
 		if err := s.index.save(ctx, s.local.file, s.state.current); err != nil {
 			s.logger.Warn("the index could not be written: the ZEO server builds it when it starts", "data", s.data,
@@ -122,7 +121,6 @@ func (s *follower) keepEntry(ctx context.Context, name history.Name, drained boo
 	}
 	st := s.state.current
 	e := st.NewEntry(history.Promoted, name, st.Applied.Entry, s.now(), s.version)
-	e.Format = format
 	e.Promotion = &history.Promotion{ID: st.Promoting.ID, Boundary: &st.Applied.Boundary.Boundary, Drained: drained,
 		NewestStamp: string(st.Applied.Stamp)}
 	for _, t := range st.Line().Turns {
@@ -156,7 +154,7 @@ func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report
 		}
 		e = r.Entry
 	case e == nil:
-		return s.keepEntry(ctx, v.Entry.Name, false, history.Format)
+		return s.keepEntry(ctx, v.Entry.Name, false)
 	}
 	st, p := s.state.current, report()
 	p.Time = s.now().UTC()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/restore/monitor"
 )
 
@@ -32,9 +33,9 @@ func TestThePageInABrowser(t *testing.T) {
 		b.look(srv.URL, now.name, 1280, "dark")
 		site, text := now.sites.Databases[0], b.eval("document.body.textContent")
 		require.Equal(t, now.role, b.eval("document.querySelector('.role').firstChild.data.trim()"))
-		require.Equal(t, site.Level == monitor.OK && now.name != "normal", // its copies were never verified
+		require.Equal(t, site.Level == triage.OK && now.name != "normal", // its copies were never verified
 			b.eval("document.querySelector('h1').textContent") == "All is well")
-		require.Equal(t, site.Level == monitor.OK, b.eval("document.querySelectorAll('.who.OK, .copies:not(:has("+
+		require.Equal(t, site.Level == triage.OK, b.eval("document.querySelectorAll('.who.OK, .copies:not(:has("+
 			":is(.WARNING, .CRITICAL, .UNKNOWN))) .OK').length > 0"), "green marks in the state %q", now.name)
 		require.Contains(t, text, site.Summary)
 		for _, f := range site.Findings {

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
@@ -231,7 +232,7 @@ func (s *site) recovers(repo string, commits ...commit) error {
 	for _, c := range commits {
 		out := restoretest.Mkdir(s.t, s.dir, "recovered")
 		_, err := restore.Recover(s.t.Context(), restore.RecoverOptions{Source: backend.Dir(s.path(repo)), Jobs: 1,
-			At: restore.MomentAt(c.tid), Output: out + "/Data.fs",
+			At: catalog.MomentAt(c.tid), Output: out + "/Data.fs",
 			Blobs: restore.BlobOptions{Directory: out + "/blobs"}})
 		if err = errors.Join(err, s.isAt("recovered", c), os.RemoveAll(out)); err != nil {
 			return fmt.Errorf("from %s: %w", repo, err)

@@ -27,12 +27,17 @@ const (
 	maxMarker  = 4 << 10
 )
 
-// The guards are plain files at which the releases without encryption fail. Those know no object stores.
+// The guard is a plain file in the log, by which a reader without a key notices that the target is encrypted. An object
+// store has none.
 const (
-	logGuard   = repository.EncryptedGuard // 10db72c cannot read the newest entry
-	fenceGuard = "zodbrepl.fence"          // aa0274d cannot read the fence
-	hintsGuard = "hints"                   // ship --anew of 10db72c cannot list it, and stops before it moves the log
-	guardText  = `{"format": 99999, "epoch": "none: this target is encrypted, see ` + markerName + `"}` + "\n"
+	logGuard  = repository.EncryptedGuard
+	guardText = `{"format": 99999, "epoch": "none: this target is encrypted, see ` + markerName + `"}` + "\n"
+)
+
+// Releases 1.0 to 1.2 stored two more plain files with guardText.
+const (
+	fenceGuard = "zodbrepl.fence"
+	hintsGuard = "hints"
 )
 
 // isReserved reports whether a name belongs to this layer. To its users, no such file exists.
@@ -160,18 +165,16 @@ func (p *place) begin(ctx context.Context, target string) (string, error) {
 	return target, err
 }
 
-// guard creates the guards, unless the last one exists. A crash leaves some of them, and no encrypted file.
+// guard creates the guard, unless it exists. It precedes every encrypted file.
 func (p *place) guard(ctx context.Context) error {
 	if p.storesObjects() {
 		return nil
 	}
-	if err := streams.TryOpen(ctx, p.inner, hintsGuard); !errors.Is(err, fs.ErrNotExist) {
+	if err := streams.TryOpen(ctx, p.inner, logGuard); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for _, name := range []string{logGuard, fenceGuard, hintsGuard} {
-		if err := p.inner.Create(ctx, name, []byte(guardText)); err != nil && !errors.Is(err, backend.ErrExists) {
-			return err
-		}
+	if err := p.inner.Create(ctx, logGuard, []byte(guardText)); !errors.Is(err, backend.ErrExists) {
+		return err
 	}
 	return nil
 }

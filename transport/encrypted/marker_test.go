@@ -107,15 +107,32 @@ func TestWritersThatBeginAtOnceAgreeOnTheTarget(t *testing.T) {
 	}
 }
 
-func TestTheNextWriterCompletesTheGuards(t *testing.T) {
-	s, guards := newSite(t), []string{logGuard, fenceGuard, hintsGuard}
+func TestTheNextWriterCreatesAMissingGuard(t *testing.T) {
+	s := newSite(t)
 	write(t, s.writer(), entryName, nil)
-	for made := range guards {
-		require.NoError(t, s.Remove(t.Context(), guards[made:]...))
-		write(t, s.writer(), entryName, nil)
-		for _, name := range guards {
-			require.FileExists(t, s.Path(name))
-		}
+	require.NoError(t, s.Remove(t.Context(), logGuard))
+
+	write(t, s.writer(), entryName, nil)
+	require.FileExists(t, s.Path(logGuard))
+	require.NoFileExists(t, s.Path(fenceGuard))
+	require.NoFileExists(t, s.Path(hintsGuard))
+}
+
+func TestTheGuardsOfEarlierReleasesAreHidden(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	write(t, s.writer(), entryName, nil)
+	for _, name := range []string{fenceGuard, hintsGuard} {
+		require.NoError(t, os.WriteFile(s.Path(name), []byte(guardText), 0o600))
+	}
+
+	write(t, s.writer(), nextEntry, nil)
+	requireFile(t, s.reader(), nextEntry, nil)
+	listed, err := s.reader().List(ctx, "")
+	require.NoError(t, err)
+	require.Len(t, listed, 1)
+	require.Equal(t, "log", listed[0].Name())
+	for _, name := range []string{fenceGuard, hintsGuard, hintsGuard + "/own"} {
+		require.ErrorIs(t, errorOf(s.reader().Open(ctx, name)), fs.ErrNotExist, name)
 	}
 }
 

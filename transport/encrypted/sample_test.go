@@ -62,7 +62,6 @@ func TestNoPlainTextAndNoKeyIsStored(t *testing.T) {
 	for name := range sample {
 		write(t, s.writer(), name, []byte(known))
 	}
-	write(t, s.writer(), fenceGuard, []byte(known))
 	write(t, s.writer(), "large", append(make([]byte, inMemory), known...))
 	require.NoError(t, s.writer().Create(t.Context(), nextEntry, []byte(known)))
 	from := s.sibling(t)
@@ -73,5 +72,5 @@ func TestNoPlainTextAndNoKeyIsStored(t *testing.T) {
 		require.NotContains(t, string(content), known, name)
 		requireNoSecret(t, s.recoveryKey, name+string(content))
 	}
-	require.Equal(t, guardText, string(stored[fenceGuard]))
+	require.Equal(t, guardText, string(stored[logGuard]))
 }

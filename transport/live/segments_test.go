@@ -83,7 +83,7 @@ func newKeys(t *testing.T) (writer, recovery string) {
 }
 
 func (s *site) open(url string) backend.Place {
-	p, err := transport.OpenWith(url, transport.Options{})
+	p, err := transport.Open(url, transport.Options{})
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { p.Close() })
 	return p

@@ -49,7 +49,7 @@ func TestATargetOnAnotherHostHasEverythingAfterEachTrouble(t *testing.T) {
 	url := sftp.Remote{User: sshtest.User, Host: host, Port: port, Path: string(s.target)}.String()
 	over := transport.Options{Timeout: 100 * time.Millisecond,
 		SSH: transport.SSHOptions{Timing: ssh.Timing{Pause: time.Millisecond}}}
-	place, err := transport.OpenWith(url, over)
+	place, err := transport.Open(url, over)
 	require.NoError(t, err)
 	defer place.Close()
 	s.o.Targets[0].Place = place

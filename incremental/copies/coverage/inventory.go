@@ -17,12 +17,6 @@ import (
 	"zodbrepl/incremental/repository"
 )
 
-// A released field of package monitor has these types by these names.
-type (
-	Policies = placement.Policies
-	Retains  = placement.Policy
-)
-
 // Inventory has the chains of one copy. Begin starts it, and FromRecords completes it, or else Finish
 // after AddFiles or AddLogged.
 type Inventory struct {

@@ -17,7 +17,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/restore"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/restore/browse"
 	"zodbrepl/restore/browse/graph/graphtest"
 	"zodbrepl/restore/browse/timeline"
@@ -141,7 +141,7 @@ func OnlyRepository(r *browse.Request) { r.Data, r.Blobs = "", "" }
 
 // At gives a request an exact moment.
 func At(tid filestorage.TID) func(*browse.Request) {
-	return func(r *browse.Request) { r.At, r.IsExact = restore.MomentAt(tid), true }
+	return func(r *browse.Request) { r.At, r.IsExact = catalog.MomentAt(tid), true }
 }
 
 // Since gives a request the beginning of its period.

@@ -36,7 +36,7 @@ type Options struct {
 	// RemovedIn selects the object that this transaction removed, anywhere within Path, as it was just before.
 	RemovedIn filestorage.TID
 	// At is the moment; nil: the newest one that has the object.
-	At *restore.Moment
+	At *catalog.Moment
 
 	Output string
 	// WithParents exports an object that refers to one of its containers, and so to all that they contain.
@@ -172,7 +172,7 @@ func (o Options) request() browse.Request {
 	}
 	r.UsesIndex = r.Repository != nil && !o.CutParents // a Data.fs beside its backups mostly has nothing to add
 	if o.RemovedIn != 0 {
-		r.At, r.IsExact = restore.Moment{TID: o.RemovedIn, Time: o.RemovedIn.Time(), Named: true}, true
+		r.At, r.IsExact = catalog.Moment{TID: o.RemovedIn, Time: o.RemovedIn.Time(), Named: true}, true
 	} else if o.At != nil {
 		r.At, r.IsExact = *o.At, true
 	}

@@ -10,13 +10,13 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
 
 func at(tid filestorage.TID) func(*Options) {
-	return func(o *Options) { o.At = new(restore.MomentAt(tid)) }
+	return func(o *Options) { o.At = new(catalog.MomentAt(tid)) }
 }
 
 // counting counts the chains that are read.

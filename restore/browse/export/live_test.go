@@ -10,8 +10,8 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -81,7 +81,7 @@ func TestWhatOnlyDataFsHasIsExportedFromThere(t *testing.T) {
 	s.requireExport(edited, s.configured, at(edit))
 	s.requireExport(s.zexp(free), s.configured, withPath("/Plone/new"))
 	s.requireExport(backedUp, s.configured, at(edit-1))
-	s.requireExport(backedUp, s.configured, func(o *Options) { o.At = &restore.Moment{} })
+	s.requireExport(backedUp, s.configured, func(o *Options) { o.At = &catalog.Moment{} })
 
 	err := s.requireRefusal(s.configured, func(o *Options) { o.Path, o.RemovedIn = "", removal })
 	require.ErrorContains(t, err, "removed 2 objects")

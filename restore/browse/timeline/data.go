@@ -13,7 +13,6 @@ import (
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/lowimpact"
-	"zodbrepl/restore"
 	"zodbrepl/restore/browse/graph"
 )
 
@@ -87,7 +86,7 @@ func (s *Source) witness(ctx context.Context) filestorage.TID {
 	if s.Repository == nil {
 		return 0
 	}
-	l, err := restore.Locate(ctx, s.Repository, s.At)
+	l, err := catalog.Locate(ctx, s.Repository, s.At)
 	if err != nil && !errors.Is(err, fault.Gap) && ctx.Err() == nil {
 		s.Log.Warn("Data.fs is read without a comparison with its backups", "err", err)
 	}

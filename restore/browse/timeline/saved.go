@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/moment"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore"
@@ -118,7 +119,7 @@ type savedEnd struct {
 // position.
 func (s *Source) useWithChain(ctx context.Context, end savedEnd, use func(*File) error) error {
 	o := s.snapshotOptions()
-	o.At = restore.MomentAt(s.saved.Common)
+	o.At = catalog.MomentAt(s.saved.Common)
 	o.Others = s.Others // without the needs: the base must have the same bytes, so no chain replaces another
 	isBase := false
 	err := restore.Snapshots(ctx, o, func(c *restore.Snapshot) (more bool, err error) {

@@ -41,7 +41,7 @@ type Source struct {
 	// BlobStore has the blobs of a Data that is read without a Repository; may be nil.
 	BlobStore backend.Source
 	Scratch   string
-	At        restore.Moment
+	At        catalog.Moment
 	// IsExact asks for At as the backups have it. Otherwise At is zero, and Data is read to its end.
 	IsExact bool
 	// UsesIndex reads the index file of Data instead of all its headers. A graph.Map cannot be made then.

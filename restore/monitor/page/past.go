@@ -77,15 +77,12 @@ type Commit struct {
 const day = 24 * time.Hour
 
 // ReadPast reads the log of src, which may be nil. next is the next prune of src, with a zero Keep if none is known.
-// recent are the last transactions of Data.fs, and unread is the error of reading them. skim: keep only the ends of
-// old chains.
+// recent are the last transactions of Data.fs, and unread is the error of reading them. Only the ends of old chains
+// are kept.
 func ReadPast(ctx context.Context, recent []Commit, unread error, src backend.Source, next retention.Options,
-	now time.Time, skim bool) (p Past) {
+	now time.Time) (p Past) {
 	for range 2 { // what looks like damage may be a backup or a prune between two listings
-		p = Past{read: now, Recent: recent}
-		if skim {
-			p.counts = map[int]int{}
-		}
+		p = Past{read: now, Recent: recent, counts: map[int]int{}}
 		var err error
 		if src != nil {
 			p.where = src.String()
@@ -121,7 +118,7 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 	}
 	var before *history.Record
 	for _, c := range stored.Stored {
-		isOld := p.counts != nil && stored.Repo.IsAbridged(c.Stamp) && now.Sub(c.Last().Made(now)) > day
+		isOld := stored.Repo.IsAbridged(c.Stamp) && now.Sub(c.Last().Made(now)) > day
 		count := stored.Counted(c)
 		if !isOld || count == 0 {
 			if c, err = stored.Whole(ctx, c); err != nil {

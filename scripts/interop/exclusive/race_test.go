@@ -55,7 +55,7 @@ func (r racer) outcomes(shared []byte) []byte {
 
 // open opens a place. A server is reached without SSH: what starts it ignores the words that are meant for ssh.
 func open(where, server string) (backend.Place, error) {
-	return transport.OpenWith(where, transport.Options{SSH: transport.SSHOptions{Command: server}})
+	return transport.Open(where, transport.Options{SSH: transport.SSHOptions{Command: server}})
 }
 
 func entryName(round int) string   { return fmt.Sprintf("log/00001-%010d", round) }

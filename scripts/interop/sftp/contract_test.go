@@ -43,7 +43,7 @@ func (s *sshd) place(t *testing.T, name string) placetest.Place {
 func (s *sshd) placeBy(t *testing.T, name string, o transport.SSHOptions) placetest.Place {
 	t.Helper()
 	open := func(sub string) backend.Place {
-		place, err := transport.OpenWith(s.URL(filepath.Join(name, sub)), transport.Options{SSH: o})
+		place, err := transport.Open(s.URL(filepath.Join(name, sub)), transport.Options{SSH: o})
 		require.NoError(t, err)
 		t.Cleanup(func() { place.Close() })
 		return place

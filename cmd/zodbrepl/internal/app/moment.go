@@ -21,7 +21,6 @@ import (
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/internal/text/plain"
-	"zodbrepl/restore"
 )
 
 // AtFlag returns the option --at. withoutIt completes the sentence "Without it, ...".
@@ -29,13 +28,6 @@ func AtFlag(p *string, withoutIt string) cli.Flag {
 	return TextFlag(p, "at", "", "the `MOMENT`: a tid; a time such as \"2024-03-01 10:30 CET\", \"yesterday 14:00\" "+
 		"or \"2 hours ago\", by default in time-zone or UTC; name:NAME; latest; or before:MOMENT. "+
 		"Without it, "+withoutIt)
-}
-
-// MomentOf returns the moment of a tid or a time.
-func MomentOf(v moment.Value) restore.Moment {
-	_, last := v.Span()
-	return restore.Moment{TID: last, Time: last.Time(), Named: v.TID != 0 && !v.Before, Before: v.Before,
-		BeforeTID: v.TID != 0 && v.Before}
 }
 
 // HostNow returns the current time in the zone of this host.

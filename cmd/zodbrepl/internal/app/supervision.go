@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/supervise"
-	"zodbrepl/restore/monitor"
+	"zodbrepl/incremental/finding/triage"
 )
 
 // SignalGrace is the time that most commands have to end after a signal. Tests change it.
@@ -25,7 +25,7 @@ func Supervision(args []string) supervise.Options {
 		o.NoChild, o.Grace = os.Getenv("NOTIFY_SOCKET") != "", 3*SignalGrace
 	}
 	if c.Is.Has(PlugIn) {
-		o.Failure = int(monitor.Unknown)
+		o.Failure = int(triage.Unknown)
 	}
 	return o
 }

@@ -221,8 +221,8 @@ func OpenSite(db site.Database, repo backend.Dir, targets []site.Address, to tra
 func openCopy(where site.Address, to transport.Options) audit.Copy {
 	c := audit.Copy{Dir: where.Dir}
 	to.MayBegin = false
-	if c.Place, c.Err = transport.OpenWith(where.String(), to); c.Err != nil { // its key cannot be read
-		c.Place, _ = transport.OpenWith(where.WithoutKey().String(), to) // the commands have checked its name
+	if c.Place, c.Err = transport.Open(where.String(), to); c.Err != nil { // its key cannot be read
+		c.Place, _ = transport.Open(where.WithoutKey().String(), to) // the commands have checked its name
 	}
 	return c
 }

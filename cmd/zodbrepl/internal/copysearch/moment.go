@@ -22,7 +22,7 @@ import (
 // WithMoment calls do with the moment that a value of --at names, and with a repository that has it: that of the
 // command, or else another copy. do may be called again after an error that leaves its output unchanged.
 func WithMoment(ctx context.Context, c *app.Common, at string, out *ui.Console,
-	do func(source backend.Place, at restore.Moment) error) error {
+	do func(source backend.Place, at catalog.Moment) error) error {
 	v, err := c.ReadMoment(ctx, at, out)
 	if err != nil {
 		return err
@@ -32,7 +32,7 @@ func WithMoment(ctx context.Context, c *app.Common, at string, out *ui.Console,
 
 // WithValue is WithMoment for a value that is already parsed.
 func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Console,
-	do func(source backend.Place, at restore.Moment) error) error {
+	do func(source backend.Place, at catalog.Moment) error) error {
 	s, err := newSearch(c, out.Logger())
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Conso
 	}
 	switch {
 	case v.Latest:
-		err = s.newest(ctx, func(ctx context.Context, source backend.Place, _ restore.Moment) (err error) {
+		err = s.newest(ctx, func(ctx context.Context, source backend.Place, _ catalog.Moment) (err error) {
 			v.TID, err = newestTID(ctx, source)
 			return err
 		})
@@ -56,7 +56,7 @@ func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Conso
 		c.ExactAt = ""
 		return err
 	}
-	at := app.MomentOf(v)
+	at := catalog.MomentOf(v)
 	// A recovery to a tid that the repository does not have succeeds, with an earlier state. So a copy that has the
 	// transaction comes first, and for a name nothing else will do.
 	if v.Name != "" || v.TID != 0 && !v.Latest && s.copies != nil {
@@ -81,31 +81,31 @@ func newestTID(ctx context.Context, src backend.Source) (filestorage.TID, error)
 }
 
 // isMissing reports whether another copy may help with an error.
-func isMissing(err error) bool { return errors.Is(err, restore.ErrMomentMissing) }
+func isMissing(err error) bool { return errors.Is(err, catalog.ErrMomentMissing) }
 
 // reader is the work of a command on the copy that was chosen.
-type reader func(context.Context, backend.Place, restore.Moment) error
+type reader func(context.Context, backend.Place, catalog.Moment) error
 
 // newest calls do with the copy that has the newest recovery point. The repository of a former master ends at the
 // failover. A repository that was given with -r is the only one that counts.
 func (s *search) newest(ctx context.Context, do reader) (failure error) {
 	if s.IsRepositoryTyped || s.copies == nil {
-		return do(ctx, s.own, restore.Moment{})
+		return do(ctx, s.own, catalog.Moment{})
 	}
 	if s.ahead(ctx) == nil {
 		s.warnOfUnknown()
-		if failure = do(ctx, s.own, restore.Moment{}); !isMissing(failure) {
+		if failure = do(ctx, s.own, catalog.Moment{}); !isMissing(failure) {
 			return failure
 		}
 	}
-	own, err := restore.Locate(ctx, s.own, restore.Moment{})
-	best := s.best(ctx, catalog.Candidate{Location: own, Err: err}, restore.Moment{}, 0)
+	own, err := catalog.Locate(ctx, s.own, catalog.Moment{})
+	best := s.best(ctx, catalog.Candidate{Location: own, Err: err}, catalog.Moment{}, 0)
 	if best != nil && ctx.Err() == nil {
-		return s.use(ctx, best, own, err, restore.Moment{}, do)
+		return s.use(ctx, best, own, err, catalog.Moment{}, do)
 	}
 	if failure == nil {
 		s.warnOfUnknown()
-		failure = do(ctx, s.own, restore.Moment{})
+		failure = do(ctx, s.own, catalog.Moment{})
 	}
 	if !isMissing(failure) {
 		return failure
@@ -136,7 +136,7 @@ func (s *search) ahead(ctx context.Context) (ahead *OtherCopy) {
 }
 
 // run calls do with the first repository that has a moment, and the transaction with a tid unless that is 0.
-func (s *search) run(ctx context.Context, at restore.Moment, tid filestorage.TID) error {
+func (s *search) run(ctx context.Context, at catalog.Moment, tid filestorage.TID) error {
 	at.Exact = tid == at.TID
 	if s.copies == nil && (tid == 0 || at.Exact) {
 		return s.read(ctx, s.own, at)
@@ -173,18 +173,18 @@ func (s *search) run(ctx context.Context, at restore.Moment, tid filestorage.TID
 }
 
 // locate finds a moment, in a repository that also has the transaction with a tid unless that is 0.
-func locate(ctx context.Context, src backend.Source, at restore.Moment, tid filestorage.TID) (
-	restore.Location, error) {
-	l, err := restore.Locate(ctx, src, at)
+func locate(ctx context.Context, src backend.Source, at catalog.Moment, tid filestorage.TID) (
+	catalog.Location, error) {
+	l, err := catalog.Locate(ctx, src, at)
 	if err == nil && tid != 0 && tid != at.TID {
-		_, err = restore.Locate(ctx, src, restore.Moment{TID: tid, Time: tid.Time(), Named: true, Exact: true})
+		_, err = catalog.Locate(ctx, src, catalog.Moment{TID: tid, Time: tid.Time(), Named: true, Exact: true})
 		l.Ends = false
 	}
 	return l, err
 }
 
 // best returns the copy to use instead of the repository, or nil.
-func (s *search) best(ctx context.Context, own catalog.Candidate, at restore.Moment,
+func (s *search) best(ctx context.Context, own catalog.Candidate, at catalog.Moment,
 	tid filestorage.TID) (best *OtherCopy) {
 	s.notes, s.steps = nil, nil
 	for _, c := range s.copies {
@@ -238,7 +238,7 @@ func endsTooEarly(ctx context.Context, src backend.Source, failure error, own ca
 	if !isSealed {
 		return false
 	}
-	logged, err := restore.Locate(ctx, src, restore.Moment{})
+	logged, err := catalog.Locate(ctx, src, catalog.Moment{})
 	if err != nil {
 		return false
 	}
@@ -252,7 +252,7 @@ func endsTooEarly(ctx context.Context, src backend.Source, failure error, own ca
 
 // beforeRollback returns a copy which shows that Data.fs was replaced after an inferred moment, and the reason to use
 // it; or nil.
-func (s *search) beforeRollback(ctx context.Context, own restore.Location) (*OtherCopy, error) {
+func (s *search) beforeRollback(ctx context.Context, own catalog.Location) (*OtherCopy, error) {
 	for _, c := range s.copies {
 		var lost filestorage.TID
 		_ = s.ask(ctx, c, func(p backend.Place) (err error) { // c.unknown has the error
@@ -260,7 +260,7 @@ func (s *search) beforeRollback(ctx context.Context, own restore.Location) (*Oth
 			return err
 		})
 		if lost != 0 {
-			return c, fault.New(restore.ErrMomentMissing, "Data.fs was replaced since, and the chain with "+
+			return c, fault.New(catalog.ErrMomentMissing, "Data.fs was replaced since, and the chain with "+
 				"transaction %s was pruned", lost)
 		}
 	}
@@ -279,7 +279,7 @@ func (s *search) doubt(c *OtherCopy, ownEnds bool) {
 }
 
 // use calls do with another copy. failure is the error of the repository; nil: its backups end before the moment.
-func (s *search) use(ctx context.Context, c *OtherCopy, own restore.Location, failure error, at restore.Moment,
+func (s *search) use(ctx context.Context, c *OtherCopy, own catalog.Location, failure error, at catalog.Moment,
 	do reader) error {
 	place, err := s.Open(c.where.String(), s.log)
 	if err != nil {
@@ -287,7 +287,7 @@ func (s *search) use(ctx context.Context, c *OtherCopy, own restore.Location, fa
 	}
 	defer place.Close()
 	if failure == nil {
-		failure = fault.New(restore.ErrMomentMissing, "its backups end with transaction %s (%s)", own.Upto,
+		failure = fault.New(catalog.ErrMomentMissing, "its backups end with transaction %s (%s)", own.Upto,
 			ui.TIDTimeText(own.Upto))
 	}
 	catalog.WarnOfReplacement(s.log, s.own, c, failure)

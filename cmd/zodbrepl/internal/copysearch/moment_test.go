@@ -11,8 +11,8 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -27,7 +27,7 @@ func optionsFor(repo, other backend.Dir) *app.Common {
 // chosenCopy returns the copy that a command reads for a value of --at, and the log of the search.
 func chosenCopy(ctx context.Context, c *app.Common, at string) (chosen, log string, err error) {
 	var stderr strings.Builder
-	err = WithMoment(ctx, c, at, &ui.Console{Stderr: &stderr}, func(source backend.Place, _ restore.Moment) error {
+	err = WithMoment(ctx, c, at, &ui.Console{Stderr: &stderr}, func(source backend.Place, _ catalog.Moment) error {
 		chosen = source.String()
 		return nil
 	})

@@ -10,9 +10,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 )
 
 // knownNames are the names of some copies of a repository. A name that one of them has dropped is dropped.
@@ -45,7 +45,7 @@ func (s *search) findName(ctx context.Context, name string) (filestorage.TID, er
 	unread := known.add(ctx, s.own, "")
 	found := repository.FindNames(known.all, name)
 	if found == nil && s.copies != nil {
-		own, _ := restore.Locate(ctx, s.own, restore.Moment{}) // for the lineage, if it has one
+		own, _ := catalog.Locate(ctx, s.own, catalog.Moment{}) // for the lineage, if it has one
 		for _, c := range s.copies {
 			_ = s.ask(ctx, c, func(p backend.Place) error { return known.add(ctx, p, own.Lineage) }) // c has it
 		}
@@ -63,7 +63,7 @@ func (s *search) findName(ctx context.Context, name string) (filestorage.TID, er
 	var texts, values []string
 	for _, m := range found {
 		if !slices.Contains(values, "--at "+m.TID.String()) {
-			texts = append(texts, fmt.Sprintf("%s by %s", restore.MomentAt(m.TID), m.Host))
+			texts = append(texts, fmt.Sprintf("%s by %s", catalog.MomentAt(m.TID), m.Host))
 			values = append(values, "--at "+m.TID.String())
 		}
 	}

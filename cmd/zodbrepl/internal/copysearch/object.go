@@ -7,15 +7,15 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 )
 
 // WithNewest begins the search for an object: it calls run with the copy that has the newest recovery point. If the
 // repository of the command cannot be opened, run gets none. The search continues in [Others], also if it cannot read
 // the copy that it has got.
 func WithNewest(ctx context.Context, c *app.Common, log *slog.Logger,
-	run func(backend.Place, restore.Moment) error) error {
+	run func(backend.Place, catalog.Moment) error) error {
 	s, err := newSearch(c, log)
 	if err == nil {
 		defer s.own.Close()
@@ -28,20 +28,20 @@ func WithNewest(ctx context.Context, c *app.Common, log *slog.Logger,
 
 	log.Warn("a copy that may be newer was not searched: the object may be outdated", "repository",
 		c.DB.Repository.Name, "err", err)
-	return run(nil, restore.Moment{})
+	return run(nil, catalog.Moment{})
 }
 
 // WithOwn calls run with the repository of the command, or with none if that cannot be opened.
 func WithOwn(ctx context.Context, c *app.Common, log *slog.Logger,
-	run func(backend.Place, restore.Moment) error) error {
+	run func(backend.Place, catalog.Moment) error) error {
 	own, err := c.Open(c.Repository, log)
 	if err != nil {
 		log.Warn("the repository cannot be read: using only Data.fs", "err", err)
-		return run(nil, restore.Moment{})
+		return run(nil, catalog.Moment{})
 	}
 	defer own.Close()
 
 	s := searchBeside(c, own, log)
 	s.do = run
-	return s.read(ctx, own, restore.Moment{})
+	return s.read(ctx, own, catalog.Moment{})
 }

@@ -13,7 +13,6 @@ import (
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/catalog/readonce"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 )
 
 // search reads the copies of a repository, and reports those that it cannot read. moment.go chooses among them.
@@ -22,7 +21,7 @@ type search struct {
 	own    backend.Place
 	copies []*OtherCopy
 	log    *slog.Logger
-	do     func(backend.Place, restore.Moment) error
+	do     func(backend.Place, catalog.Moment) error
 
 	isChosen bool         // another copy was used
 	notes    []string     // why each copy was not used
@@ -79,7 +78,7 @@ func (s *search) ask(ctx context.Context, c *OtherCopy, read func(backend.Place)
 
 // read calls do with a copy, and again with the files of the others in place of damaged ones if it has met any. The
 // damage is recorded. A repository that was given with -r stands alone: a script may be testing it.
-func (s *search) read(ctx context.Context, source backend.Place, at restore.Moment) error {
+func (s *search) read(ctx context.Context, source backend.Place, at catalog.Moment) error {
 	if s.IsRepositoryTyped || s.copies == nil {
 		return s.do(source, at)
 	}

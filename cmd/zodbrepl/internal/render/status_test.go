@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 )
@@ -25,8 +26,8 @@ func TestATerminalCallsASupersededHostTheFormerMaster(t *testing.T) {
 
 func TestTheGravestFindingOfAllDatabasesComesFirst(t *testing.T) {
 	all := []Checked{{Label: "a"}, {Label: "b"}}
-	all[0].Findings = []monitor.Finding{{Level: monitor.Warning, Text: "old"}, {Level: monitor.Unknown, Text: "slow"}}
-	all[1].Findings = []monitor.Finding{{Level: monitor.Critical, Text: "damaged", Next: "repair"}}
+	all[0].Findings = []monitor.Finding{{Level: triage.Warning, Text: "old"}, {Level: triage.Unknown, Text: "slow"}}
+	all[1].Findings = []monitor.Finding{{Level: triage.Critical, Text: "damaged", Next: "repair"}}
 	require.Equal(t, "CRITICAL   b: damaged\nnext       repair\nUNKNOWN    a: slow\nWARNING    a: old\n\n",
 		ui.Screen{}.Text(FindingRows(all)))
 }

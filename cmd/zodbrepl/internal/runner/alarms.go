@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/restore/monitor"
@@ -16,7 +17,7 @@ import (
 type alarms struct {
 	confirm, unknown time.Duration // for how long; the second is for the beginning of UNKNOWN
 
-	levels map[monitor.Level]presence
+	levels map[triage.Level]presence
 }
 
 type presence struct {
@@ -27,17 +28,17 @@ type presence struct {
 // judge returns the findings to report. isSettled is false while it is too early to report anything, also an end.
 func (a *alarms) judge(found []monitor.Finding, now time.Time) (confirmed []monitor.Finding, isSettled bool) {
 	if a.levels == nil {
-		a.levels = map[monitor.Level]presence{}
+		a.levels = map[triage.Level]presence{}
 	}
 
-	var pending []monitor.Level
-	for _, level := range []monitor.Level{monitor.Warning, monitor.Critical, monitor.Unknown} {
+	var pending []triage.Level
+	for _, level := range []triage.Level{triage.Warning, triage.Critical, triage.Unknown} {
 		isThere := slices.ContainsFunc(found, func(f monitor.Finding) bool { return f.Level == level })
 		if isThere != a.levels[level].isThere {
 			a.levels[level] = presence{isThere, now}
 		}
 		limit := a.confirm
-		if isThere && level == monitor.Unknown {
+		if isThere && level == triage.Unknown {
 			limit = a.unknown
 		}
 		if now.Sub(a.levels[level].since) < limit {
@@ -46,7 +47,7 @@ func (a *alarms) judge(found []monitor.Finding, now time.Time) (confirmed []moni
 	}
 
 	for _, f := range found {
-		if f.Level != monitor.OK && !slices.Contains(pending, f.Level) {
+		if f.Level != triage.OK && !slices.Contains(pending, f.Level) {
 			confirmed = append(confirmed, f)
 		}
 	}
@@ -63,7 +64,7 @@ func (a *alarms) hasJustChanged(now time.Time) bool {
 	return false
 }
 
-func isGrave(f monitor.Finding) bool { return f.Level > monitor.Warning }
+func isGrave(f monitor.Finding) bool { return f.Level > triage.Warning }
 
 // quantities matches the figures in a text, with their units.
 var quantities = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?:[\s(]+\d\S*(?: \pL+\b)?)+`) })

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/service"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/clock"
@@ -121,12 +122,12 @@ func (s situation) verdict(ctx context.Context) (v monitor.Verdict) {
 	case time.Since(s.pausedSince) < pausePatience:
 		v.Summary = pausedStatus
 	default:
-		v.Findings = []monitor.Finding{{Level: monitor.Critical, Next: "let that command finish, or end it",
+		v.Findings = []monitor.Finding{{Level: triage.Critical, Next: "let that command finish, or end it",
 			Text: "recover or rejoin has paused the service since " + fault.Time(s.pausedSince.Truncate(time.Second))}}
 	}
 
 	if s.invalid != nil {
-		v.Findings = append(v.Findings, monitor.Finding{Level: monitor.Warning, Next: fault.Next(s.invalid),
+		v.Findings = append(v.Findings, monitor.Finding{Level: triage.Warning, Next: fault.Next(s.invalid),
 			Text: "the service goes on with its last valid configuration: " + fault.Line(s.invalid)})
 	}
 	return v
@@ -140,7 +141,7 @@ func (l *lookout) report(ctx context.Context, n *notify.Notifier, confirmed []mo
 	n.Announce(ctx, "check", problems)
 
 	alarm := ""
-	l.state = monitor.OK.String() + " - " + summary
+	l.state = triage.OK.String() + " - " + summary
 	if len(problems) > 0 {
 		l.state = problems[0].Text
 	}

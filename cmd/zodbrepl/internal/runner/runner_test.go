@@ -9,13 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 )
 
 func TestALevelCountsOnceItHasLasted(t *testing.T) {
-	const ok, warning, critical, unknown = monitor.OK, monitor.Warning, monitor.Critical, monitor.Unknown
-	type levels = []monitor.Level
+	const ok, warning, critical, unknown = triage.OK, triage.Warning, triage.Critical, triage.Unknown
+	type levels = []triage.Level
 	type check struct {
 		second          int
 		found, reported levels // reported nil: nothing is reported, not even an end
@@ -53,14 +54,14 @@ func TestALevelCountsOnceItHasLasted(t *testing.T) {
 
 func TestAProblemStaysTheSameWhileItsFiguresChange(t *testing.T) {
 	id := func(text string) string {
-		return problemOf(monitor.Finding{Level: monitor.Critical, Text: text}).ID.String()
+		return problemOf(monitor.Finding{Level: triage.Critical, Text: text}).ID.String()
 	}
 	require.Equal(t, id("/mnt/a has been missing 1 transaction for 59m 3s"),
 		id("/mnt/a has been missing 12 transactions for 2 days"))
 	require.Equal(t, id("/mnt/a: 1.2 GiB are free"), id("/mnt/a: 900 MiB are free"))
 	require.NotEqual(t, id("/mnt/disk1: 1 GiB are free"), id("/mnt/disk2: 1 GiB are free"))
 	require.NotEqual(t, id("/mnt/a: 1 GiB are free"),
-		problemOf(monitor.Finding{Level: monitor.Warning, Text: "/mnt/a: 1 GiB are free"}).ID.String())
+		problemOf(monitor.Finding{Level: triage.Warning, Text: "/mnt/a: 1 GiB are free"}).ID.String())
 }
 
 func TestAnExaminationThatKeepsFailingBecomesWeekly(t *testing.T) {

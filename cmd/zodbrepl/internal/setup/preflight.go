@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"zodbrepl/cmd/zodbrepl/internal/setup/worker"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 )
@@ -22,21 +23,21 @@ func (s *setup) preflight(ctx context.Context) error {
 	}
 	for _, db := range s.Databases {
 		if err := db.preflight(ctx, s.Config); err != nil {
-			db.Level = monitor.Unknown
+			db.Level = triage.Unknown
 			db.Findings = []monitor.Finding{{Level: db.Level, Text: "the preflight did not run: " + err.Error(),
 				Next: "make sure that the user " + db.Account + " may run zodbrepl and read the configuration"}}
 		}
 		if db.takeOver && s.restore { // that is the next step
 			db.dropFirstFinding()
 		}
-		s.Level = monitor.Worst(s.Level, db.Level)
+		s.Level = triage.Worst(s.Level, db.Level)
 	}
 	return ctx.Err()
 }
 
 // preflightFailure returns an error if the preflight has found more than warnings.
 func (s *setup) preflightFailure() error {
-	if s.Level <= monitor.Warning {
+	if s.Level <= triage.Warning {
 		return nil
 	}
 	return fault.New(nil, "init: the preflight is %s", s.Level).
@@ -72,25 +73,25 @@ func (db *initDatabase) preflight(ctx context.Context, config string) error {
 	}
 	// If that is the only problem, the host is set up, and the rest is the operator's decision. The gravest is first.
 	db.takeOver = result.TakeOver && len(db.Findings) > 0 &&
-		!slices.ContainsFunc(db.Findings[1:], func(f monitor.Finding) bool { return f.Level > monitor.Warning })
-	if db.takeOver && db.Level == monitor.Critical {
-		db.Level, db.Findings[0].Level = monitor.Warning, monitor.Warning
+		!slices.ContainsFunc(db.Findings[1:], func(f monitor.Finding) bool { return f.Level > triage.Warning })
+	if db.takeOver && db.Level == triage.Critical {
+		db.Level, db.Findings[0].Level = triage.Warning, triage.Warning
 	}
 	return nil
 }
 
 func (db *initDatabase) dropFirstFinding() {
-	db.Level, db.Findings = monitor.OK, db.Findings[1:]
+	db.Level, db.Findings = triage.OK, db.Findings[1:]
 	for _, f := range db.Findings {
-		db.Level = monitor.Worst(db.Level, f.Level)
+		db.Level = triage.Worst(db.Level, f.Level)
 	}
 }
 
-func levelNamed(name string) monitor.Level {
-	for level := range monitor.Unknown {
+func levelNamed(name string) triage.Level {
+	for level := range triage.Unknown {
 		if level.String() == name {
 			return level
 		}
 	}
-	return monitor.Unknown
+	return triage.Unknown
 }

@@ -7,8 +7,8 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/setup/worker"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/text/plain"
-	"zodbrepl/restore/monitor"
 )
 
 // shown is how much of the Result is printed already.
@@ -82,7 +82,7 @@ func (db *initDatabase) print(w io.Writer) {
 	printLine(w, "key", db.Key)
 	printLine(w, "preflight", fmt.Sprintf("%s for the user %s", db.Level, db.Account))
 	for _, f := range db.Findings {
-		if f.Level != monitor.OK {
+		if f.Level != triage.OK {
 			plain.Fprintf(w, "  %s - %s\n", f.Level, f.Text)
 			ui.PrintNext(w, "    ", f.Next)
 		}
@@ -112,7 +112,7 @@ func (h *host) printRest(w io.Writer) {
 
 func (h *host) printSteps(w io.Writer) {
 	heading := "Next, on this host:"
-	if h.Level > monitor.Warning {
+	if h.Level > triage.Warning {
 		heading = "When the problems are corrected, on this host:"
 	}
 	printSteps(w, heading, h.Here)

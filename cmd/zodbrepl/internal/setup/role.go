@@ -10,9 +10,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/setup/units"
 	"zodbrepl/cmd/zodbrepl/internal/setup/worker"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
-	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 )
 
@@ -159,7 +159,7 @@ func (r roles) adviseOnMissingData(ctx context.Context) error {
 // adviseOnOtherSite explains a failed preflight on a new host whose server may have created an empty site.
 func (r roles) adviseOnOtherSite(ctx context.Context) {
 	for _, db := range r.Databases {
-		if r.restore || db.Level <= monitor.Warning || !db.isMaster || !isUnused(db.Repository, db.owner) {
+		if r.restore || db.Level <= triage.Warning || !db.isMaster || !isUnused(db.Repository, db.owner) {
 			continue
 		}
 		if target, found := r.followedOf(ctx, db); found.HasBackups {

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/setup/units"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
@@ -108,7 +109,7 @@ type Result struct {
 	Written    []string        `json:"written"`
 	Databases  []*initDatabase `json:"configured"`
 	Warnings   []string        `json:"warnings"`
-	Level      monitor.Level   `json:"level"`
+	Level      triage.Level    `json:"level"`
 	Here       []initStep      `json:"steps_here"`
 	OnStandby  []initStep      `json:"steps_on_standby"`
 	Done       []string        `json:"steps_done,omitempty"`
@@ -124,7 +125,7 @@ type initDatabase struct {
 	From       string            `json:"from,omitempty"`
 	Key        string            `json:"key_path,omitempty"`
 	Account    string            `json:"account"` // for which the preflight ran
-	Level      monitor.Level     `json:"level"`
+	Level      triage.Level      `json:"level"`
 	Findings   []monitor.Finding `json:"findings"`
 
 	targets  []site.Address // Targets, parsed
@@ -236,7 +237,7 @@ func (s *setup) runPlain(ctx context.Context) error {
 		return err
 	}
 
-	s.adviseOnKeys(s.Level > monitor.Warning)
+	s.adviseOnKeys(s.Level > triage.Warning)
 	s.roles.adviseOnOtherSite(ctx)
 	s.addSteps(Systemd.Has("zodbrepl-live@.service"))
 	if err := s.out.Report(s.Result, s.print); err != nil {

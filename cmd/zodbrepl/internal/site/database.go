@@ -6,7 +6,7 @@
 //
 //	db, err := site.Resolve(site.Sources{Use: site.Ships, Options: options, ...})
 //	for _, target := range db.Targets {
-//		place, err := transport.OpenWith(target.String(), connect)
+//		place, err := transport.Open(target.String(), connect)
 //	}
 //
 // The role is read whenever it is needed, because a service outlives a failover. Nothing here opens a copy.

@@ -48,7 +48,7 @@ func (t Target) open(o transport.Options) (backend.Place, error) {
 		accesskey.Try(t.Address, t.AccessKey) // until the child ends
 	}
 	o.SSH = transport.SSHOptions{Command: t.SSH.Command, AcceptNew: t.SSH.AcceptNew}
-	return transport.OpenWith(t.Address, o)
+	return transport.Open(t.Address, o)
 }
 
 // SurveyTask asks what a target has.

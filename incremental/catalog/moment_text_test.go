@@ -1,4 +1,4 @@
-package restore_test
+package catalog_test
 
 import (
 	"testing"
@@ -7,9 +7,19 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/moment"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore"
 )
+
+// parseMoment returns the moment of a tid or a time.
+func parseMoment(s string) (catalog.Moment, error) {
+	v, err := moment.ParseBound(s, time.Now().UTC())
+	if err != nil {
+		return catalog.Moment{}, err
+	}
+	return catalog.MomentOf(v), nil
+}
 
 func TestMoments(t *testing.T) {
 	utc := func(y, mo, d, h, mi, s, ns int) time.Time {
@@ -41,7 +51,7 @@ func TestMoments(t *testing.T) {
 		{"the first day that has a tid", "1900-01-01", utc(1900, 1, 2, 0, 0, 0, 0)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			m, err := restore.ParseMoment(c.text)
+			m, err := parseMoment(c.text)
 			require.NoError(t, err)
 			require.True(t, m.TID.Time().Before(c.end), "%s", m)
 			require.False(t, (m.TID+1).Time().Before(c.end) && !endOfMonth(c.end), "%s: the next tid is in it too", m)
@@ -70,7 +80,7 @@ func TestMomentsIncludeTheTransactionsOfThatTime(t *testing.T) {
 		{"2024-03-01T10:30:00.0Z", 0x03f6ed3600000000, 0x03f6ed36000000c0},
 		{"2024-03-01T10:30:00.25+02:00", 0x03f6ecbe01111111, 0x03f6ecbe01111191},
 	} {
-		m, err := restore.ParseMoment(c.text)
+		m, err := parseMoment(c.text)
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, m.TID, c.in, c.text)
 		require.Less(t, m.TID, c.next, c.text)
@@ -79,18 +89,12 @@ func TestMomentsIncludeTheTransactionsOfThatTime(t *testing.T) {
 
 func TestMomentsThatAreTids(t *testing.T) {
 	for _, s := range []string{"03fb9b4600000000", "0x03fb9b4600000000", "03FB9B4600000000", "0x03FB9B4600000000"} {
-		m, err := restore.ParseMoment(s)
+		m, err := parseMoment(s)
 		require.NoError(t, err)
 		require.EqualValues(t, 0x03fb9b4600000000, m.TID)
 	}
-	m, err := restore.ParseMoment("")
-	require.NoError(t, err)
-	require.Equal(t, restore.Moment{}, m)
-	require.Equal(t, "the newest recovery point", m.String())
-	m, err = restore.ParseMoment("latest")
-	require.NoError(t, err)
-	require.Equal(t, restore.Moment{}, m)
-	m, err = restore.ParseMoment("ffffffffffffffff")
+	require.Equal(t, "the newest recovery point", catalog.Moment{}.String())
+	m, err := parseMoment("ffffffffffffffff")
 	require.NoError(t, err)
 	_, err = m.Time.MarshalJSON()
 	require.NoError(t, err)
@@ -109,7 +113,7 @@ func TestMomentsThatAreNone(t *testing.T) {
 		"1899-12-31", "0001-01-01", "1899-12-31-23-59-59", "1899-12-31T23:59:59Z", "1900-01-01T00:00:00+01:00",
 		"1900-01-01T00:00:00.0Z",
 	} {
-		m, err := restore.ParseMoment(s)
+		m, err := parseMoment(s)
 		require.ErrorIs(t, err, fault.Usage, "%q was taken for %s", s, m)
 		require.NotEmpty(t, fault.Next(err))
 		require.Zero(t, m)
@@ -122,17 +126,15 @@ func TestYesterdayIsADayInUTC(t *testing.T) {
 		"2024-03-01T23:59:59Z":      "2024-02-29",
 		"2024-03-01T00:30:00+01:00": "2024-02-28",
 	} {
-		t.Setenv("ZODBREPL_NOW", now)
-		first, last, err := restore.ParseSpan("yesterday")
+		at, err := time.Parse(time.RFC3339, now)
 		require.NoError(t, err)
-		wantFirst, wantLast, err := restore.ParseSpan(want)
+		yesterday, err := moment.ParseBound("yesterday", at)
 		require.NoError(t, err)
-		require.Equal(t, wantFirst, first)
-		require.Equal(t, wantLast, last)
+		day, err := moment.ParseBound(want, at)
+		require.NoError(t, err)
+		require.Equal(t, day.Start, yesterday.Start)
+		require.Equal(t, day.End, yesterday.End)
 	}
-	t.Setenv("ZODBREPL_NOW", "soon")
-	_, err := restore.ParseMoment("yesterday")
-	require.ErrorIs(t, err, fault.Usage)
 }
 
 func FuzzParseMoment(f *testing.F) {
@@ -142,20 +144,16 @@ func FuzzParseMoment(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		m, err := restore.ParseMoment(s)
+		m, err := parseMoment(s)
 		if err != nil {
 			require.ErrorIs(t, err, fault.Usage)
 			require.Zero(t, m)
 			return
 		}
-		newest := s == "" || s == "latest"
-		require.Equal(t, newest, m.TID == 0, "0 is the newest moment")
-		if newest {
-			return
-		}
+		require.NotZero(t, m.TID, "0 is the newest moment")
 		require.Equal(t, m.TID.Time(), m.Time)
-		again, err := restore.ParseMoment(m.TID.String())
+		again, err := parseMoment(m.TID.String())
 		require.NoError(t, err)
-		require.Equal(t, restore.Moment{TID: m.TID, Time: m.Time, Named: true}, again)
+		require.Equal(t, catalog.Moment{TID: m.TID, Time: m.Time, Named: true}, again)
 	})
 }
