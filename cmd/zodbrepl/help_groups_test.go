@@ -108,7 +108,6 @@ func TestAnUnknownOptionIsReportedWithTheClosestOne(t *testing.T) {
 		"backup --blob x": {"--blob", "did you mean --blobs?"},
 		"backup --xyz=1":  {"--xyz", "zodbrepl backup --help shows the options"},
 		"backup -b":       {"-b", "zodbrepl backup --help shows the options"},
-		"--xyz":           {"--xyz", "zodbrepl --help lists the commands"},
 	} {
 		code, _, stderr := runHere(t, strings.Fields(line)...)
 		require.Equal(t, 2, code, line)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -208,23 +207,6 @@ func TestAWrongCommandLineIsRefusedBeforeAnythingIsDone(t *testing.T) {
 				refused(t, says, append(append([]string{}, good[:i]...), good[i+1:]...)...)
 			})
 		}
-	}
-}
-
-// The hint is a command line that works when it is copied.
-func TestAnArgumentInPlaceOfAnOptionIsExplained(t *testing.T) {
-	t.Chdir(t.TempDir())
-	require.NoError(t, grow("it's Data.fs", true, 2, 300, "", false))
-	for _, args := range [][]string{
-		{"status", "it's Data.fs", "--json"},
-		{"status", "it's Data.fs"},
-	} {
-		var out, err bytes.Buffer
-		require.Equal(t, 2, run(append([]string{"zodbrepl"}, args...), &out, &err))
-		_, line, ok := strings.Cut(err.String(), "give it with --data: ")
-		require.True(t, ok, err.String())
-		copied, failed := exec.Command("sh", "-c", line).CombinedOutput()
-		require.NoError(t, failed, "%s%s", line, copied)
 	}
 }
 

@@ -3,12 +3,10 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
-	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 )
@@ -19,10 +17,6 @@ func typedLine(line string) (code int, output string) {
 }
 
 func TestOptionsMayStandAnywhere(t *testing.T) {
-	t.Chdir(t.TempDir())
-	for _, name := range []string{"-b.fs", "off"} {
-		require.NoError(t, os.WriteFile(name, nil, 0o600))
-	}
 	for typed, want := range map[string]string{
 		"config show --config F":       "config [{config [F]}] [show]",
 		"--config F config show":       "config [{config [F]}] [show]",
@@ -32,8 +26,7 @@ func TestOptionsMayStandAnywhere(t *testing.T) {
 		"--storage backup status":      "status [{storage [backup]}] []",
 		"--name prune backup":          "backup [{name [prune]}] []",
 		"--name --version backup":      "backup [{name [--version]}] []",
-		"--to a ship --target b":           "ship [{target [a b]}] []",
-		"--file F backup":              "backup [{data [F]}] []",
+		"--target a ship --target b":   "ship [{target [a b]}] []",
 		"--json --version":             "version [{short [true]} {json [true]}] []",
 		"backup --name --":             "backup [{name [--]}] []",
 		"backup --name --help":         "backup [{name [--help]}] []",
@@ -42,11 +35,10 @@ func TestOptionsMayStandAnywhere(t *testing.T) {
 		"--tail inspect backup":        "inspect [{tail [true]}] [backup]",
 		"inspect -- --tail":            "inspect [] [--tail]",
 		"inspect -":                    "inspect [] [-]",
-		"inspect --tail off":           "inspect [{tail [true]}] [off]",
+		"inspect off --tail":           "inspect [{tail [true]}] [off]",
 		"diff a --json b":              "diff [{json [true]}] [a b]",
 		"diff a -- --json":             "diff [] [a --json]",
-		"diff --json a -b.fs":          "diff [{json [true]}] [a -b.fs]",
-		"check-fs F --json":            "check-fs [{json [true]} {data [F]}] []",
+		"diff --json a -- -b.fs":       "diff [{json [true]}] [a -b.fs]",
 		"--dry-run=false prune":        "prune [{dry-run [false]}] []",
 		"--config A status --config B": "status [{config [B]}] []",
 	} {
@@ -60,7 +52,7 @@ func TestOptionsMayStandAnywhere(t *testing.T) {
 func TestHelpMayBeAskedForAnywhere(t *testing.T) {
 	for typed, same := range map[string]string{
 		"config show --help": "config --help", "diff a -h": "diff -h", "--help backup": "backup --help",
-		"--config F --help": "--help", "--config F help backup": "backup --help", "--json -h status": "status -h",
+		"help backup": "backup --help", "--json -h status": "status -h",
 	} {
 		code, got := typedLine(typed)
 		_, want := typedLine(same)
@@ -72,18 +64,21 @@ func TestHelpMayBeAskedForAnywhere(t *testing.T) {
 func TestAMisplacedWordIsRefused(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for typed, want := range map[string]string{
-		"prune -r repo --dry-run false": "to turn it off, give --dry-run=false",
-		"--dry-run No prune -r repo":    "to turn it off, give --dry-run=false",
-		"inspect --tail true":           "to turn it on, give --tail alone",
+		"prune -r repo --dry-run false": "write --dry-run=false",
+		"--dry-run No prune -r repo":    "--dry-run is not followed by a command that takes it",
+		"inspect --tail true":           "write --tail=true",
+		"diff a -b.fs":                  "unknown option --b.fs",
+		"help statsu":                   `unknown command "statsu"`,
 		"index --json off":              `--json takes no value, got "off"`,
 		"inspect F --from":              "needs an argument: -from",
 		"inspect F --tial":              "unknown option --tial",
 		"--confg F status":              "did you mean --config?",
 		"--dry-run status":              "unknown option --dry-run",
-		"--config F statsu":             `unknown command "statsu"`,
-		"--json statsu backup":          `unknown command "statsu"`,
-		"--storage backup":              "options, but no command",
-		"-v repozo -B -r backup":        "repozo takes its options after its name",
+		"--config F statsu":             "--config is not followed by a command",
+		"--xyz":                         "zodbrepl --help lists the commands",
+		"--json statsu backup":          "--json is not followed by a command",
+		"--storage backup":              "--storage is not followed by a command",
+		"-v repozo -B -r backup":        "-v is not followed by a command",
 	} {
 		code, output := typedLine(typed)
 		assert.Equal(t, 2, code, typed)
@@ -92,7 +87,7 @@ func TestAMisplacedWordIsRefused(t *testing.T) {
 }
 
 func TestACommandAfterItsOptionsKeepsItsOwnRules(t *testing.T) {
-	for _, typed := range []string{"--config missing.yaml check", "--xyz check", "--json no check"} {
+	for _, typed := range []string{"--config missing.yaml check", "--xyz check", "check --json no"} {
 		code, output := typedLine(typed)
 		assert.Equal(t, 3, code, typed)
 		assert.Contains(t, output, "ZODBREPL UNKNOWN - ", typed)

@@ -64,3 +64,13 @@ func IsDirectory(path string) bool {
 	fi, err := os.Stat(path)
 	return err == nil && fi.IsDir()
 }
+
+func IsRegularFile(path string) bool {
+	fi, err := os.Stat(path)
+	return err == nil && fi.Mode().IsRegular()
+}
+
+func IsPresent(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
