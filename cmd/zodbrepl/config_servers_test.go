@@ -12,13 +12,11 @@ func TestConfigCheckLoadsTheFilesOfTheServers(t *testing.T) {
 	s := newOffsite(t, "directory")
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
 	require.NoError(t, err)
-	for name, text := range map[string]string{"empty": "", "good": "ann:" + string(hash),
-		"pasted": "\u200bann:" + string(hash)} {
+	for name, text := range map[string]string{"empty": "", "good": "ann:" + string(hash)} {
 		require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
 	}
 	for settings, want := range map[string]string{
 		"http-users: empty":                                   "has no user",
-		"http-users: pasted":                                  "u200bann.* invisible",
 		"tls-cert: empty\ntls-key: empty":                     "tls-cert of .*PEM",
 		"zeo-cert: empty\nzeo-key: empty\nzeo-clients: empty": "(?s)zeo-cert of .*PEM.*has no certificate",
 	} {

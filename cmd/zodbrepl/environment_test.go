@@ -65,7 +65,7 @@ func TestOptionsSettingsAndVariablesHaveOneSyntax(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("HOME", "/h")
 	for _, c := range [][3]string{
-		{"targets", "~/a, /b", "/h/a /b"}, {"targets", "a,b", "a b"}, {"master-address", "a,b", "a b"},
+		{"targets", "~/a, /b", "/h/a /b"}, {"targets", "a,b", "a,b"}, {"master-address", "a,b", "a b"},
 		{"http-names", "a , b", "a b"}, {"http-names", "[::1]", "[::1]"}, {"blobs", "~/b", "/h/b"},
 		{"prune", "Yes", "true"}, {"full-above", "50%", "50"}, {"max-lag", "1 day", "24h0m0s"},
 		{"log-level", "WARNING", "warn"}, {"nice", "Idle", "idle"}, {"notify", "~/x ${NONE}, y", "~/x ${NONE}, y"},

@@ -17,7 +17,7 @@ func TestInitAddsATargetAndKeepsTheRest(t *testing.T) {
 	s.run(0, line+"-r repo")
 	first := string(s.read("i.yaml"))
 	require.NotContains(t, s.run(0, line+"--target TARGET"), "patches")
-	require.Equal(t, first, strings.Replace(string(s.read("i.yaml")), s.expand("    targets: [\"TARGET\"]\n"), "", 1))
+	require.Equal(t, strings.Fields(first+s.expand("targets: [TARGET]")), strings.Fields(string(s.read("i.yaml"))))
 	s.run(0, "backup --config i.yaml")
 
 	out := s.run(0, line+"--target VAULT --key keys/writer.key")

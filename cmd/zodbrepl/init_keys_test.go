@@ -100,7 +100,7 @@ func TestAnyUnknownVariableWithKeyIsMisspelt(t *testing.T) {
 	}
 }
 
-func TestInitAppendsInTheEncodingOfTheFile(t *testing.T) {
+func TestInitAppendsToAFileInUTF16(t *testing.T) {
 	s := newOffsite(t, "directory")
 	s.writeZEOConf()
 	little, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String("jobs: 2\r\n")
@@ -108,6 +108,6 @@ func TestInitAppendsInTheEncodingOfTheFile(t *testing.T) {
 	for _, old := range []string{little, big} {
 		require.NoError(t, os.WriteFile("i.yaml", []byte(old), 0o600))
 		s.run(0, "init zeo.conf -r repo -o i.yaml")
-		require.True(t, strings.HasPrefix(string(s.read("i.yaml")), old))
+		require.True(t, strings.HasPrefix(string(s.read("i.yaml")), "jobs: 2\n"))
 	}
 }

@@ -30,26 +30,6 @@ func TestSavedConfigurationWithoutADatabaseIsNamedAsTheCause(t *testing.T) {
 	}
 }
 
-func TestSavedConfigurationHasItsWrongCharacterNamed(t *testing.T) {
-	inEmptyDirectory(t)
-	for line, want := range map[string]string{
-		"# Gr\xf6\xdfe":           "2:5: the file is not in UTF-8",
-		"# é\x1a":                 "2:4: the line has the control character U+001A",
-		"keep-within:\u00a014d":   "2:13: the line has a no-break space (U+00A0)",
-		"keep:\n\u00a0within: 1d": "3:1: the line has a no-break space",
-		"\u200bcodec: zstd":       "2:1: the line has an invisible character (U+200B)",
-		"```yaml":                 "2:1: the line is a code fence",
-		"codex: zstd":             "2:1: there is no setting codex",
-	} {
-		saveConfig(t, "# harmless\u00a0here\n"+line+"\ndata: /d\nrepository: /r\n")
-		require.Contains(t, said(t, 2, "config check"), "z.yaml:"+want)
-	}
-	for _, path := range []string{"/d\u00a0", "/d\u00a0# comment"} {
-		saveConfig(t, "repository: /r\ndata: "+path)
-		require.Contains(t, said(t, 0, "config check"), "line 2: data of main: a no-break space (U+00A0)")
-	}
-}
-
 func TestSavedConfigurationWithAnErrorDoesNotLoseItsKey(t *testing.T) {
 	s := newOffsite(t, "directory")
 	s.run(0, "backup A -r repo")
@@ -57,5 +37,19 @@ func TestSavedConfigurationWithAnErrorDoesNotLoseItsKey(t *testing.T) {
 		"# comment\rkey: k\rwrong", "Key: k"} {
 		saveConfig(t, content)
 		require.Contains(t, s.run(2, "ship -r repo --target TARGET"), "whether the targets are to be encrypted")
+	}
+}
+
+func TestSavedConfigurationWithAWrongCharacterIsRefused(t *testing.T) {
+	inEmptyDirectory(t)
+	for line, want := range map[string]string{
+		"# Gr\xf6\xdfe":           ": yaml: invalid",
+		"keep-within:\u00a014d":   ": yaml: line ",
+		"keep:\n\u00a0within: 1d": ":2:1: keep needs a rule",
+		"\u200bcodec: zstd":       `:2:1: there is no setting \u200bcodec`,
+		"```yaml":                 ": yaml: line 2:",
+	} {
+		saveConfig(t, "# harmless\u00a0here\n"+line+"\ndata: /d\nrepository: /r\n")
+		require.Contains(t, said(t, 2, "config check"), "z.yaml"+want)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/text/textfile"
 )
 
 // The names of the files that Generate writes.
@@ -126,7 +127,7 @@ func ReadKey(path string) (*Key, error) {
 		text, err = durable.ReadFile(path, MaxKey)
 	}
 	if err == nil {
-		k, err = parseKey(string(text))
+		k, err = parseKey(string(textfile.Decode(text)))
 	}
 	if err == nil {
 		return k, nil
@@ -154,9 +155,6 @@ const (
 
 // parseKey drops the errors of age, which may quote their input.
 func parseKey(text string) (*Key, error) {
-	// Without its byte order mark and its zeros, ASCII in UTF-16 is ASCII.
-	text = strings.NewReplacer("\ufeff", "", "\xff\xfe", "", "\xfe\xff", "", "\x00", "").Replace(text)
-	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
 	var identities []*age.X25519Identity
 	var recipients []*age.X25519Recipient
 	for i, line := range strings.Split(text, "\n") {

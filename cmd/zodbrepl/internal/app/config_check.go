@@ -60,13 +60,6 @@ func suspicious(file config.File) (warnings []Oddity) {
 			warnings = append(warnings, Oddity{Storage: s.Name, Setting: name,
 				Text: where + ": " + fmt.Sprintf(format, args...)})
 		}
-		for _, known := range Settings {
-			for _, value := range s.Settings[known.Name].Values {
-				if character := config.Invisible(value); character != "" {
-					warn(known.Name, "%s is part of the value", character)
-				}
-			}
-		}
 		for name := range strings.FieldsSeq(DurationSettings) {
 			if strings.HasPrefix(First(s, name), "-") {
 				warn(name, "the time is negative")

@@ -75,7 +75,7 @@ func (s Setting) variable() (v Variable, err error) {
 	return v, v.Invalid(err)
 }
 
-// isBracketedList reports whether a text begins with a bracket that is no part of an IPv6 address or of a path.
+// isBracketedList reports whether a text begins with a bracket that is no part of an IPv6 address.
 func isBracketedList(text string) bool {
 	words := strings.Fields(text)
 	if len(words) == 0 || words[0][0] != '[' {
@@ -83,7 +83,7 @@ func isBracketedList(text string) bool {
 	}
 	inside, _, closed := strings.Cut(words[0][1:], "]")
 	ip, _ := netip.ParseAddr(inside)
-	return !(closed && ip.Is6()) && !IsDirectory(words[0])
+	return !(closed && ip.Is6())
 }
 
 // Invalid returns the error about the value of a variable, nil for nil. The cause may quote a secret.
@@ -99,8 +99,7 @@ func (v Variable) Invalid(cause error) error {
 	return fault.New(fault.Usage, "environment variable %s", v.Name).Because(cause)
 }
 
-// readValues returns the content of a file without the white space around it, unless a path has that very name, or
-// for a list its lines.
+// readValues returns the content of a file without the white space around it, or for a list its lines.
 func readValues(path string, isList bool) (values []string, err error) {
 	fi, err := os.Stat(path)
 	if err != nil { // without the path, which may be the secret itself, in the wrong variable
@@ -115,7 +114,7 @@ func readValues(path string, isList bool) (values []string, err error) {
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxValueFile+1))
-	text := strings.TrimRight(string(textfile.Decode(b)), "\r\n")
+	text := strings.TrimSpace(string(textfile.Decode(b)))
 	switch {
 	case err != nil:
 		return nil, err
@@ -123,12 +122,9 @@ func readValues(path string, isList bool) (values []string, err error) {
 		return nil, fmt.Errorf("%s is not a text file", path)
 	case len(b) > maxValueFile:
 		return nil, fmt.Errorf("%s has more than %d bytes", path, maxValueFile)
-	case strings.TrimSpace(text) == "":
+	case text == "":
 		return nil, fmt.Errorf("%s is empty", path)
 	case !isList:
-		if trimmed := strings.TrimSpace(text); trimmed != text && !IsPresent(text) {
-			text = trimmed
-		}
 		return []string{text}, nil
 	}
 	for line := range strings.Lines(text) {

@@ -26,7 +26,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/textfile"
 )
 
 // File is a configuration.
@@ -105,21 +104,10 @@ func Parse(path string, content []byte, known []string) (File, error) {
 	if len(content) > maxFile {
 		return File{}, fault.New(fault.Usage, "%s has more than %d bytes", path, maxFile)
 	}
-	content = textfile.Decode(content)
-	file, err := parse(path, content, known)
-	if err != nil {
-		err = blameCharacter(path, string(content), err, func(text string) error {
-			_, err := parse(path, []byte(text), known)
-			return err
-		})
-	}
-	return file, err
-}
-
-func parse(path string, content []byte, known []string) (File, error) {
 	root, err := decode(content)
 	if err != nil {
-		return File{}, syntaxError(path, content, err)
+		return File{}, fault.New(fault.Usage, "%s", path).Because(err).
+			Remedy("correct the YAML: indent with spaces, and put quotes around a value with special characters")
 	}
 	switch {
 	case root != nil && (root.Tag != "!!null" || root.Value != "" || root.Content != nil):

@@ -59,7 +59,7 @@ func TestAWrongFileNamesThePlace(t *testing.T) {
 		"a list in a list":     {"targets: [[a]]\n", "z.yaml:1:11: targets has no value", ""},
 		"a name with a slash":  {"storages:\n  a/b: {}\n", "z.yaml:2:3: invalid name \"a/b\"", ""},
 		"a list of databases":  {"storages: [main]\n", "z.yaml:1:11: this is not a map", ""},
-		"not YAML":             {"codec: 'zstd\n", "z.yaml:2: found unexpected end", ""},
+		"not YAML":             {"codec: 'zstd\n", "z.yaml: yaml: line 2: found unexpected end", ""},
 		"two documents":        {"codec: zstd\n---\ncodec: zstd\n", "z.yaml: there is more than one document", ""},
 		"text in place of all": {"zstd\n", "z.yaml:1:1: this is not a map", ""},
 		"too long":             {strings.Repeat("#\n", maxFile), "more than 1048576 bytes", ""},

@@ -30,18 +30,17 @@ func TestEverySpellingOfAFileIsTheSameDatabase(t *testing.T) {
 	}
 }
 
-func TestTabsAndEndlessMergesAreNamed(t *testing.T) {
+func TestAnErrorOfYAMLOrOfAMergeIsReported(t *testing.T) {
 	doubling := "storages:\n  d0: &d0 {}\n"
 	for i := range 60 {
 		doubling += fmt.Sprintf("  d%d: &d%[1]d {<<: [*d%d, *d%[2]d]}\n", i+1, i)
 	}
 	for content, want := range map[string]string{
-		"storages:\n\tmain:\n\t\tdata: /d\n":               "z.yaml:2:1: the line is indented with a tab",
-		"storages:\n  a:\n    data: /d\n  \tcodec: zstd\n": "z.yaml:4:3: the line is indented with a tab",
-		"storages: {a: &a {<<: *a}}":                       "merges itself",
-		"codec\u00a0: zstd":                                "z.yaml:1:6: the line has a no-break space",
-		"<<: text":                                         "not a map",
-		doubling:                                           "more than 200000 values",
+		"storages:\n\tmain:\n\t\tdata: /d\n": "z.yaml: yaml: line 2:",
+		"storages: {a: &a {<<: *a}}":         "merges itself",
+		"codec\u00a0: zstd":                  `z.yaml:1:1: there is no setting codec\u00a0`,
+		"<<: text":                           "not a map",
+		doubling:                             "more than 200000 values",
 	} {
 		_, err := Parse("z.yaml", []byte(content), known)
 		require.ErrorContains(t, err, want)
@@ -71,12 +70,15 @@ func TestAPathIsExpandedUnlessItExists(t *testing.T) {
 	check(map[string]string{"~/${A}/Data.fs": "~/${A}/Data.fs"})
 }
 
-func TestACommaSeparatesPlacesUnlessItIsPartOfAName(t *testing.T) {
+func TestACommaSeparatesOnlyBeforeAFullPathOrAURL(t *testing.T) {
 	t.Chdir(t.TempDir())
-	require.NoError(t, os.Mkdir("x, y", 0o755))
-	for text, want := range map[string]string{"a,b": "a|b", "/a, b": "/a|b", "/a,/b,": "/a|/b", "x, y": "x, y",
-		"/a,b,~/c": "/a,b|~/c", "sftp://h/a, b": "sftp://h/a, b", "sftp://h/a,sftp://i/b": "sftp://h/a|sftp://i/b",
-		"x, y/new": "x, y/new", ",": ","} {
+	require.NoError(t, os.MkdirAll("x,/y", 0o755))
+	for text, want := range map[string]string{
+		"/a,/b": "/a|/b", "/a, /b,": "/a|/b", ",/a,,/b": "/a|/b", "/a,b,~/c": "/a,b|~/c", "a,${B}": "a|${B}",
+		"sftp://h/a,sftp://i/b": "sftp://h/a|sftp://i/b", "s3://b/x,": "s3://b/x",
+		"a,b": "a,b", "/a, b": "/a, b", "sftp://h/a, b": "sftp://h/a, b", " a ": " a ", ",": ",",
+		"x,/y": "x|/y", // although it exists
+	} {
 		require.Equal(t, want, strings.Join(SplitPlaces(text), "|"))
 	}
 }

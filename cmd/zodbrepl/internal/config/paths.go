@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"os/user"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -83,24 +84,22 @@ func ExpandPath(path string) (string, error) {
 	return "", fmt.Errorf("the path has more than %d bytes when its variables are replaced", maxPath)
 }
 
-// SplitPlaces splits paths and URLs at commas. A path that exists is not split. Neither are /mnt/a,b and
-// "sftp://host/a, b", where no full path or URL follows the comma: the mount or the host may have that directory.
+// SplitPlaces splits paths and URLs at each comma that a full path, a URL or nothing follows. Any other comma is part
+// of a name, as in /mnt/a,b.
 func SplitPlaces(text string) (places []string) {
-	last := strings.LastIndexByte(text, ',')
-	if last < 0 || strings.Trim(text, ", \t") == "" || mayExist(throughName(text, last)) {
+	if !strings.Contains(text, ",") || strings.Trim(text, ", \t") == "" {
 		return []string{text}
 	}
-	isFull := func(s string) bool { return strings.IndexAny(s, "/~$") == 0 || strings.Contains(s, "://") }
-	start, end, inURL, inPath := 0, 0, false, false
-	for part := range strings.SplitSeq(text+",", ",") {
+	for part := range strings.SplitSeq(text, ",") {
 		next := strings.TrimSpace(part)
-		if continues := next != "" && !isFull(next) && (inURL || inPath && part[0] != ' '); !continues {
-			if place := strings.TrimSpace(text[start:max(start, end-1)]); place != "" {
-				places = append(places, place)
-			}
-			start, inURL, inPath = end, strings.Contains(next, "://"), isFull(next)
+		if places == nil || next == "" || strings.IndexAny(next, "/~$") == 0 || strings.Contains(next, "://") {
+			places = append(places, part)
+		} else {
+			places[len(places)-1] += "," + part
 		}
-		end += len(part) + 1
 	}
-	return places
+	for i := range places {
+		places[i] = strings.TrimSpace(places[i])
+	}
+	return slices.DeleteFunc(places, func(place string) bool { return place == "" })
 }

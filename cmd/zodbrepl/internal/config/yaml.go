@@ -3,15 +3,10 @@ package config
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
-	"sort"
-	"strings"
 
 	"go.yaml.in/yaml/v3"
-
-	"zodbrepl/internal/fault"
 )
 
 // decode returns the root of the only document, nil if there is none.
@@ -27,41 +22,6 @@ func decode(content []byte) (*yaml.Node, error) {
 		return nil, errors.New("there is more than one document")
 	}
 	return doc.Content[0], nil
-}
-
-// syntaxError explains an error of decode, which has at most a line, and often calls a tab "character".
-func syntaxError(path string, content []byte, err error) error {
-	text, from := strings.TrimPrefix(err.Error(), "yaml: "), 0
-	e := fault.New(fault.Usage, "%s: %s", path, text)
-	if _, none := fmt.Sscanf(text, "line %d:", &from); none == nil {
-		e = fault.New(fault.Usage, "%s:%s", path, strings.TrimPrefix(text, "line "))
-		if strings.HasSuffix(text, "did not find expected key") { // its line is that of the enclosing block
-			e.What = fmt.Sprintf("%s:%d: this line is wrongly indented or quoted", path, failingLine(content, err))
-		}
-	}
-	if _, still := decode(bytes.ReplaceAll(content, []byte("\t"), []byte(" "))); still == nil ||
-		still.Error() != err.Error() {
-		for i, line := range strings.Split(string(content), "\n") {
-			indent := line[:len(line)-len(strings.TrimLeft(line, " \t-"))]
-			if column := strings.IndexByte(indent, '\t'); column >= 0 && i+1 >= from {
-				return fault.New(fault.Usage, "%s:%d:%d: the line is indented with a tab", path, i+1, column+1).
-					Remedy("replace the tab with spaces: YAML allows no tab there")
-			}
-		}
-	}
-	if strings.Contains(text, "expected ','") {
-		return e.Remedy("between [ ] or { }, put quotes around a value that contains ${...} or '?'")
-	}
-	return e.Remedy("the file is not valid YAML: check the indentation, colons and quotes around that line")
-}
-
-// failingLine returns the number of lines from which on decode fails with err.
-func failingLine(content []byte, err error) int {
-	lines := bytes.SplitAfter(content, []byte("\n"))
-	return sort.Search(len(lines), func(n int) bool {
-		_, early := decode(bytes.Join(lines[:n], nil))
-		return early != nil && early.Error() == err.Error()
-	})
 }
 
 func unaliased(n *yaml.Node) *yaml.Node {

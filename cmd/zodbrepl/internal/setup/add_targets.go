@@ -39,7 +39,7 @@ func (s *setup) addToTargets(ctx context.Context, old []byte, file config.File) 
 		for _, target := range db.targets {
 			added, err := s.newTarget(ctx, db, target, file.Storages[i])
 			if added != "" {
-				old, err = config.Append(old, app.SettingNames(), db.Name, "targets", added, "data")
+				old, err = config.Append(old, app.SettingNames(), db.Name, "targets", added)
 				text = old
 			}
 			if err == nil {

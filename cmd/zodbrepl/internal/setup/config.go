@@ -126,7 +126,7 @@ func (s *setup) addition(ctx context.Context, old []byte) (text []byte, file con
 		heading = "\n" + heading
 	}
 	parse := func(policy string) error {
-		text = slices.Concat(old, textfile.EncodeLike(old, heading+policy+s.storagesText()))
+		text = append(textfile.Decode(old), heading+policy+s.storagesText()...)
 		if file, err = config.Parse(s.Config, text, app.SettingNames()); err != nil {
 			return err
 		}

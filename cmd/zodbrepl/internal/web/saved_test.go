@@ -13,7 +13,6 @@ import (
 func TestUsersAndCertificatesAreReadAsEditorsSaveThem(t *testing.T) {
 	for how, save := range map[string]func(string) string{
 		"BOM":    func(s string) string { return "\ufeff" + s },
-		"joined": func(s string) string { return "\ufeff# first\n\ufeff" + s },
 		"CR":     func(s string) string { return "# first\r" + strings.ReplaceAll(s, "\n", "\r") },
 		"UTF-16": func(s string) string { return "\xfe\xff\x00" + strings.Join(strings.Split(s, ""), "\x00") },
 	} {

@@ -3,17 +3,13 @@ package web
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
 	"log/slog"
-	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
-	"unicode"
 
 	"golang.org/x/crypto/bcrypt"
 
@@ -37,13 +33,7 @@ type users struct {
 }
 
 func newUsers(file string, log *slog.Logger) (*users, error) {
-	hashes, err := newReread(func() (map[string][]byte, error) {
-		hashes, err := readUsers(file)
-		if err := checkNames(file, hashes); err != nil {
-			log.Warn("a user may be unable to log in", "err", err)
-		}
-		return hashes, err
-	}, log, file)
+	hashes, err := newReread(func() (map[string][]byte, error) { return readUsers(file) }, log, file)
 	if err != nil {
 		return nil, err
 	}
@@ -52,21 +42,10 @@ func newUsers(file string, log *slog.Logger) (*users, error) {
 	return u, nil
 }
 
-// CheckUsers returns the error or the warning that a server would have for a file of users.
+// CheckUsers returns the error that a server would have for a file of users.
 func CheckUsers(file string) error {
-	hashes, err := readUsers(file)
-	return cmp.Or(err, checkNames(file, hashes))
-}
-
-// checkNames returns an error for a name that is not what it looks like.
-func checkNames(file string, hashes map[string][]byte) error {
-	for _, name := range slices.Sorted(maps.Keys(hashes)) {
-		if strings.TrimFunc(name, func(r rune) bool { return unicode.In(r, unicode.Zs, unicode.Cf) }) != name {
-			return fault.New(fault.Usage, "%s: the name %q has an invisible character", file, name).
-				Remedy("type the name again")
-		}
-	}
-	return nil
+	_, err := readUsers(file)
+	return err
 }
 
 // readUsers reads a file of htpasswd -B: a line NAME:HASH for each user.
