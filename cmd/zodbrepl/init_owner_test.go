@@ -18,7 +18,7 @@ func TestInitContinuesAsTheOwnerWhereRootIsDenied(t *testing.T) {
 		option, place, want string
 	}{
 		"empty target":   {1, "--target", "two/repo", "retention   keep-"},
-		"used target":    {1, "--target", "two", "so prune is off"},
+		"used target":    {1, "--target", "two", "prune-targets is off"},
 		"subdirectories": {2, "--target", "two/repo", "wrote .*two/repo/2"},
 		"new repository": {1, "-r", "two/new", "wrote .*two/new"},
 		"old repository": {1, "-r", "two", "preflight   (OK|WARNING)"},

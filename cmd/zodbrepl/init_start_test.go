@@ -229,6 +229,13 @@ func TestInitPrunesNoTargetWhoseRetentionItDoesNotKnow(t *testing.T) {
 	require.NotContains(t, h.config("b"), "keep-")
 }
 
+func TestInitOfAMasterPrunesOnlyItsRepositoryIfATargetCannotBeRead(t *testing.T) {
+	h := newHosts(t)
+	h.run(0, "backup A -r repo --target BUCKET --key keys/writer.key")
+	require.Contains(t, h.init("a", 1, "--target BUCKET --key none"), "earlier backups, so prune-targets is off")
+	require.Regexp(t, `(?s)keep-within: 14d.*prune: true\nprune-targets: false`, h.config("a"))
+}
+
 func TestPlainInitTakesTheRetentionOfTheSiteAndOffersBothRoles(t *testing.T) {
 	h := newHosts(t)
 	h.write("a/etc/z.yaml", h.config("a")+"keep-yearly: 7\n")
@@ -240,13 +247,16 @@ func TestPlainInitTakesTheRetentionOfTheSiteAndOffersBothRoles(t *testing.T) {
 	require.NoFileExists(t, node.StatePath("b/Data.fs"))
 }
 
-func TestInitAfterPlainInitPrunesTheEmptyBucketButUndoesNoEdit(t *testing.T) {
+func TestInitWritesTheSameConfigurationWithAndWithoutStartAndUndoesNoEdit(t *testing.T) {
 	h := newHosts(t)
 	setup.Systemd.Root = t.TempDir()
-	h.init("a", 0, "--target BUCKET --key keys/writer.key")
-	require.Contains(t, h.config("a"), "prune-targets: false")
-	h.run(0, "init -o a/etc/z.yaml --start")
-	require.Contains(t, h.config("a"), "prune-targets: true")
+	before := h.config("a")
+	h.init("a", 0, "--target BUCKET --key none")
+	plain := h.config("a")
+	require.Regexp(t, `(?s)time-zone: Europe/Berlin.*prune-targets: true`, plain)
+	h.write("a/etc/z.yaml", before)
+	h.init("a", 0, "--target BUCKET --key none --start")
+	require.Equal(t, plain, h.config("a"))
 
 	h.replaceFirst("a/etc/z.yaml", "prune-targets: true", "prune-targets: false")
 	h.run(0, "init -o a/etc/z.yaml --start")

@@ -50,14 +50,16 @@ func typeCommand(t *testing.T, line string) string {
 	return string(out)
 }
 
-// typeService runs a command line until a file matches the pattern.
-func typeService(t *testing.T, line, pattern string) {
+// typeService runs a command line until a file has matched each pattern.
+func typeService(t *testing.T, line string, patterns ...string) {
 	cmd := exec.CommandContext(t.Context(), "sh", "-c", "exec "+line)
 	require.NoError(t, cmd.Start())
-	require.Eventually(t, func() bool {
-		found, _ := filepath.Glob(pattern)
-		return found != nil
-	}, patience, 10*time.Millisecond, line)
+	for _, pattern := range patterns {
+		require.Eventually(t, func() bool {
+			found, _ := filepath.Glob(pattern)
+			return found != nil
+		}, patience, 10*time.Millisecond, line)
+	}
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	_ = cmd.Wait() // the signal may interrupt its work
 }
@@ -79,10 +81,10 @@ func TestTheCommandsThatInitPrintsMakeAPair(t *testing.T) {
 			out, err := exec.Command("zodbrepl", "init", conf, "-r", host+"/repo", "--target", target,
 				"-o", host+"/z.yaml").CombinedOutput()
 			require.NoError(t, err, "%s", out)
-			require.Equal(t, kind == "sftp", strings.Contains(string(out), "prune-targets is off"))
+			require.NotContains(t, string(out), "prune-targets is off")
 			commands := printedCommands(string(out))
 			here, standby := commands[0], commands[1]
-			typeService(t, here[0], p.server.Dir+"/log/00001-*1")
+			typeService(t, here[0], p.server.Dir+"/log/00001-*1", p.server.Dir+"/zodbrepl.site")
 			require.Regexp(t, `(?s)role +master.*verification: never`, typeCommand(t, here[1]))
 			require.NotRegexp(t, "has not been", typeCommand(t, here[1]))
 			require.Regexp(t, "(?s)has not been found complete.*has not been verified",

@@ -81,7 +81,7 @@ func (s *setup) writeGuided(ctx context.Context, change configChange) error {
 	}
 	changes := s.keys.keyChanges()
 	if s.isConfigured {
-		changes = slices.Concat(changes, s.policy.policyChanges(ctx), s.starter.pruneTimerChanges())
+		changes = append(changes, s.starter.pruneTimerChanges()...)
 	}
 
 	for _, step := range []func(context.Context) error{s.copies.storeAccessKeys, s.keys.keepKeys, s.roles.writeRoles} {

@@ -16,7 +16,7 @@ func (s *setup) adviseOnKeys(hasFailed bool) {
 			case key == "" && encrypted.HasStrayKey(a.String()):
 				s.warn("%s will not be encrypted: %s; write ?key=FILE after the name, in targets and from of %s",
 					a.Name, encrypted.StrayReason, s.Config)
-			case key == "" && app.WhyKeyIsMissed(a) != "" && s.isGuided():
+			case key == "" && app.WhyKeyIsMissed(a) != "" && (s.start || s.copies.surveys[a.Name].HasBackups):
 				s.warn("%s is not encrypted; only a new, empty target can be, with --encrypt", a.Name)
 			case key == "" && app.WhyKeyIsMissed(a) != "":
 				s.warn("%s will not be encrypted; to encrypt only this target, run zodbrepl keygen, and before the "+

@@ -35,5 +35,5 @@ func (s *setup) hasOnlyWholeFiles(ctx context.Context, db *initDatabase, target 
 	if found.err != nil {
 		return errors.Is(found.err, worker.ErrKey) // it is in use without this key
 	}
-	return found.HasBackups && !found.HasPatches && !(s.isGuided() && found.Site.HasPolicy)
+	return found.HasBackups && !found.HasPatches && !found.Site.HasPolicy
 }

@@ -29,8 +29,6 @@ import (
 func (s *setup) choosePlaces(ctx context.Context) (err error) {
 	if dir := s.configuredRepository(); dir != "" && !s.Given["repository"] && len(s.targets) > 0 {
 		err = s.setRepository(dir)
-	} else if s.dialog != nil && !s.Given["repository"] && !s.isGuided() {
-		err = s.dialog.ask(ctx, "In which directory are the backups kept? ["+defaultRepository+"]", s.setRepository)
 	} else {
 		err = s.setRepository(s.Repository)
 	}

@@ -25,6 +25,7 @@ type sitePolicy struct {
 	rules      []siterecord.Rule // if isRecorded; none: the site keeps everything
 	timeZone   string
 
+	unclear  string // a target that cannot be read, or has files that init does not recognize; "": none
 	unknown  string // a target that has backups, or may have, whose retention is not known; "": none
 	unpruned string // a target that its master does not prune; "": none
 
@@ -39,8 +40,12 @@ func (c policyChooser) readPolicy(ctx context.Context) (p sitePolicy) {
 		for i, target := range db.copies() {
 			found := c.survey(ctx, db, target)
 			rules := siterecord.Rules(found.Site.Keep)
+			hasOtherFiles := db.isMaster && found.isEmpty() && target.Dir != "" && !isUnused(target.Dir, db.owner)
+			if found.err != nil || hasOtherFiles {
+				p.unclear = target.Name
+			}
 			switch {
-			case found.isEmpty():
+			case found.isEmpty(), found.err != nil && db.isMaster: // a master's new repository still needs rules
 				continue
 			case !found.Site.HasPolicy, i == 0 && p.isRecorded && !slices.Equal(rules, p.rules):
 				p.unknown = target.Name
@@ -88,11 +93,8 @@ func (c policyChooser) policyText(ctx context.Context, has config.Storage) (text
 		text += "# A full backup begins a new chain, so that old chains can be removed.\nfull-every: 30d\n"
 	}
 
-	var p sitePolicy
-	if c.isGuided() || !c.Databases[0].isMaster { // a master's plain init leaves a used target unpruned
-		p = c.readPolicy(ctx)
-	}
-	if c.isGuided() && app.First(has, "time-zone") == "" {
+	p := c.readPolicy(ctx)
+	if app.First(has, "time-zone") == "" {
 		if zone := c.chooseTimeZone(p); zone != "" {
 			text += "# The zone of a time that has none, and of the status page.\ntime-zone: " + zone + "\n"
 		}
@@ -114,7 +116,7 @@ func (c policyChooser) policyText(ctx context.Context, has config.Storage) (text
 // rulesText returns the retention of the site, or the default for a new one.
 func (c policyChooser) rulesText(p sitePolicy) string {
 	switch {
-	case p.isRecorded && len(p.rules) == 0, !p.isRecorded && p.unknown != "" && c.isGuided():
+	case p.isRecorded && len(p.rules) == 0, !p.isRecorded && p.unknown != "":
 		return ""
 	case p.isRecorded && !haveSameRules(p.rules, defaultRules):
 		return "# The retention of this site, as its master has recorded it in the target.\n" + textOfRules(p.rules)
@@ -150,16 +152,15 @@ func rulesOf(st config.Storage) (rules []siterecord.Rule) {
 // choosePruning decides whether backups may prune the repository and the targets, and warns if not.
 func (c policyChooser) choosePruning(p sitePolicy, has config.Storage) (prunes, prunesTargets bool) {
 	const review = "review the retention in %s, then turn it on"
-	if used := c.usedPlace(); used != "" {
+	if used := c.usedRepository(); used != "" {
 		c.warn("%s may have earlier backups, so prune is off; "+review, used, c.Config)
 		return false, false
 	}
 
 	switch {
-	case !c.isGuided() && c.hasTarget(func(a site.Address) bool { return a.Dir == "" }):
-		c.warn("a target on another host may have earlier backups, so prune-targets is off; "+review+
-			", or prune on that host", c.Config)
-	case c.isGuided() && p.unknown != "":
+	case p.unclear != "":
+		c.warn("%s may have earlier backups, so prune-targets is off; "+review, p.unclear, c.Config)
+	case p.unknown != "":
 		c.warn("%s does not record the retention of its backups, so prune-targets is off; copy the settings keep "+
 			"and prune from the master to %s", p.unknown, c.Config)
 	case p.unpruned != "":
@@ -176,17 +177,11 @@ func (c policyChooser) choosePruning(p sitePolicy, has config.Storage) (prunes, 
 	return true, false
 }
 
-// usedPlace returns a directory with files that a retention which nobody has chosen must not remove; "" if none.
-func (c policyChooser) usedPlace() string {
+// usedRepository returns one with files that a retention which nobody has chosen must not remove; "" if none.
+func (c policyChooser) usedRepository() string {
 	for _, db := range c.Databases {
-		places := []string{db.Repository}
-		if db.isMaster && !c.isGuided() { // a standby expects the master's backups there
-			places = append(places, db.localTargets()...)
-		}
-		for _, dir := range places {
-			if !isUnused(dir, db.owner) {
-				return dir
-			}
+		if !isUnused(db.Repository, db.owner) {
+			return db.Repository
 		}
 	}
 	return ""
@@ -205,29 +200,4 @@ func (c policyChooser) chooseTimeZone(p sitePolicy) string {
 		return ""
 	}
 	return zone
-}
-
-// policyChanges returns what a configuration that init has written without the new options still needs. One that has a
-// time zone is past that, so a repetition undoes no later edit.
-func (c policyChooser) policyChanges(ctx context.Context) (changes []config.Change) {
-	first := c.Databases[0]
-	if app.First(first.settings, "time-zone") != "" {
-		return nil
-	}
-	p := c.readPolicy(ctx)
-	if zone := c.chooseTimeZone(p); zone != "" {
-		changes = append(changes, config.Change{Name: "time-zone", Value: zone})
-		c.did("time zone", "a time without a zone now means %s", zone)
-	}
-
-	hasOwnRules := func(db *initDatabase) bool { return !haveSameRules(rulesOf(db.settings), rulesOf(first.settings)) }
-	isInUse := func(db *initDatabase) bool { return db.role != "" || !isUnused(db.Repository, db.owner) }
-	if !app.IsOn(first.settings, "prune") || app.IsOn(first.settings, "prune-targets") ||
-		slices.ContainsFunc(c.Databases, hasOwnRules) || slices.ContainsFunc(c.Databases, isInUse) {
-		return changes
-	}
-	if _, prunesTargets := c.choosePruning(p, first.settings); prunesTargets {
-		changes = append(changes, c.changesFor("prune-targets", "true")...)
-	}
-	return changes
 }

@@ -33,13 +33,14 @@ func Command() *app.Command {
 repository, and runs check --preflight. Without a file, it looks where
 buildout, cookieplone and Plone's images put one. At a terminal it asks for
 what is missing. As root, it prepares and tests the host for the owner of
-Data.fs. If a target has backups, the retention is that of their site.
+Data.fs. If a target has backups, the retention and the time zone are those
+of their site.
 
 With --start it also stores the bucket's access key, which it takes from the
-AWS variables or asks for, records the time zone, and starts the service in
-place of the units that did its jobs. It waits for the first backup, which
-continues after Ctrl-C, and recovers from each target on trial. Without
-systemd, and without --start, it prints the commands to run.
+AWS variables or asks for, and starts the service in place of the units that
+did its jobs. It waits for the first backup, which continues after Ctrl-C,
+and recovers from each target on trial. Without systemd, and without --start,
+it prints the commands to run.
 
 --encrypt leaves recovery.key in the directory keys beside the configuration.
 Store a copy elsewhere. Given that copy with --key, init compares the two,
@@ -77,10 +78,6 @@ type options struct {
 	standby, restore bool
 	isOldMasterOff   bool
 }
-
-// isGuided reports whether init takes the decisions that it otherwise leaves to the operator: on keys, pruning and the
-// role. Without these options it writes what scripts of earlier releases expect.
-func (o *options) isGuided() bool { return o.start || o.encrypt || o.standby || o.restore }
 
 func (o *options) Flags() []cli.Flag {
 	return []cli.Flag{
@@ -199,7 +196,7 @@ func (s *setup) run(ctx context.Context) (err error) {
 
 	namesSite := len(s.Arguments) > 0 || len(s.targets) > 0 || s.Given["repository"]
 	switch {
-	case s.isGuided():
+	case s.start || s.encrypt || s.standby || s.restore:
 		return s.runGuided(ctx)
 	case !namesSite && (s.hasAlerts() || site.IsKey(s.Key) && s.hasConfiguration()):
 		return s.runAdjustment(ctx)
@@ -210,6 +207,7 @@ func (s *setup) run(ctx context.Context) (err error) {
 // runPlain refuses what it can before it writes. Then it creates the directories, and the configuration last. Each
 // appears complete or not at all, and the next run continues after a crash.
 func (s *setup) runPlain(ctx context.Context) error {
+	s.copies.mayReadAsRoot = true
 	if err := s.planDatabases(ctx); err != nil {
 		return err
 	}

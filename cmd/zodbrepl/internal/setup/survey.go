@@ -18,6 +18,10 @@ type surveyor struct {
 	keys       *keyring
 	surveys    map[string]survey // by the name of the target
 	accessKeys []newAccessKey
+
+	// mayReadAsRoot is for a run that stores no access key. Root may then have the only credentials, which the
+	// operator gives to the units afterwards.
+	mayReadAsRoot bool
 }
 
 // survey is what init has found in a target.
@@ -38,8 +42,7 @@ func (db *initDatabase) copies() []site.Address {
 	return append([]site.Address{followed}, slices.DeleteFunc(slices.Clone(db.targets), followed.Is)...)
 }
 
-// survey reads a target once. Without the new options, root may have the only credentials: the operator then gives
-// them to the units.
+// survey reads a target once.
 func (s *surveyor) survey(ctx context.Context, db *initDatabase, target site.Address) survey {
 	if found, ok := s.surveys[target.Name]; ok {
 		return found
@@ -47,7 +50,7 @@ func (s *surveyor) survey(ctx context.Context, db *initDatabase, target site.Add
 	task := worker.SurveyTask{Target: s.reach(db, target)}
 	var found survey
 	found.Contents, found.err = worker.Survey(ctx, db.account(), task, nil)
-	if found.err != nil && !s.isGuided() && db.owner.IsImpersonated() {
+	if found.err != nil && s.mayReadAsRoot && db.owner.IsImpersonated() {
 		contents, err := worker.Survey(ctx, worker.Account{}, task, nil)
 		if err == nil || errors.Is(err, worker.ErrKey) {
 			found = survey{contents, err}

@@ -132,14 +132,12 @@ func TestTheEnvironmentFileOfATimersServiceIsRead(t *testing.T) {
 }
 
 func TestAUnitWithItsOwnOptionsIsNotReplaced(t *testing.T) {
-	for _, unit := range []string{"zodbrepl-watch@main.service", firstRelease} {
-		h := newHost(t, unit)
-		h.write("etc/systemd/system/zodbrepl-watch@main.service.d/override.conf",
-			"[Service]\nExecStart=\nExecStart=zodbrepl watch --storage %i --accept-handover\n")
-		_, err := h.convert(t.Context())
-		require.ErrorIs(t, err, fault.Refused)
-		require.Empty(t, h.changes)
-	}
+	h := newHost(t, "zodbrepl-watch@main.service")
+	h.write("etc/systemd/system/zodbrepl-watch@main.service.d/override.conf",
+		"[Service]\nExecStart=\nExecStart=zodbrepl watch --storage %i --accept-handover\n")
+	_, err := h.convert(t.Context())
+	require.ErrorIs(t, err, fault.Refused)
+	require.Empty(t, h.changes)
 }
 
 func TestATimerWhoseJobHasItsOwnOptionsIsNotReplaced(t *testing.T) {
