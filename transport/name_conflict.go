@@ -56,8 +56,9 @@ func (c nameConflict) makeRoom(ctx context.Context, f *file, other error) error 
 	}
 	if time.Since(h.Seen) < publishing {
 		// other is no cause: its kind would decide the exit code.
-		return fault.New(errors.Join(fault.Busy, backend.ErrNameTaken), "another host is publishing %s in the target, "+
-			"or its entry was never written or is lost (%v)", f.name, other).
+		return fault.New(errors.Join(fault.Busy, backend.ErrNameTaken),
+			"another host is publishing %s in the target, "+
+				"or its entry was never written or is lost (%v)", f.name, other).
 			Keeping("the file in the target is unchanged").
 			Remedy("wait for a later shipment: it quarantines the file if no entry refers to it after 10 minutes")
 	}

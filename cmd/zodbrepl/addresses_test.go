@@ -78,7 +78,7 @@ func addressesOf(t *testing.T, line string) string {
 	case *promoteOptions:
 		followed, _, _ = c.DB.Followed()
 	case *recoverOptions:
-		copies = site.Texts(c.DB.OtherCopies(patience))
+		copies = site.Texts(c.DB.Fallbacks(t.Context(), patience).Addresses())
 	}
 	var parts []string
 	for _, p := range [][2]string{{"-r", c.Repository}, {"from", c.From}, {"to", strings.Join(targets, " ")},

@@ -163,7 +163,7 @@ func TestAPromotedHostHasAnEmptiedRepositoryOnlyAfterItsFirstBackup(t *testing.T
 func TestAHostThatReplacesALostOneHasNoEmptiedRepository(t *testing.T) {
 	for recovery, backup := range map[string]string{
 		"recover --if-missing":         "backup",
-		"recover -r READ -o a/Data.fs": "backup --take-over",
+		"recover -r READ -o a/Data.fs": "backup --adopt",
 	} {
 		t.Run(backup, func(t *testing.T) {
 			s := newSiteWithTwoChains(t, "directory")
@@ -182,8 +182,8 @@ func TestAHostThatReplacesALostOneHasNoEmptiedRepository(t *testing.T) {
 func TestAHostThatHasKeptItsDirectoryIsNoReplacement(t *testing.T) {
 	for _, lines := range [][]string{
 		{"recover --if-missing", "backup"},
-		{"recover -r READ -o a/Data.fs", "backup --take-over"},
-		{"recover -r READ -o a/Data.fs", "backup --take-over --replaced"},
+		{"recover -r READ -o a/Data.fs", "backup --adopt"},
+		{"recover -r READ -o a/Data.fs", "backup --adopt --replaced"},
 	} {
 		t.Run(lines[1], func(t *testing.T) {
 			s := newSiteWithTwoChains(t, "directory")

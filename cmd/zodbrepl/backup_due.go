@@ -89,7 +89,7 @@ func backupAll(ctx context.Context, r *app.Request) error {
 func backUpOthers(ctx context.Context, r *app.Request, storage string) {
 	isSkipped := func(j app.Job) bool {
 		o, ok := j.Options.(*backupOptions)
-		return !ok || j.Storage == storage || o.full || o.deep || o.adopt || o.replaced || o.takeOver || o.name.Given
+		return !ok || j.Storage == storage || o.full || o.deep || o.adopt || o.replaced || o.name.Given
 	}
 	do := app.ActionOf(func(ctx context.Context, o *backupOptions, out *ui.Console) (any, error) {
 		return runBackup(ctx, o, out, &fullTurn{}, nil)

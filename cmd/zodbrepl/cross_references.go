@@ -78,8 +78,8 @@ func brokenReferencesInto(ctx context.Context, c *app.Common, log *slog.Logger) 
 
 // isOfOwnRepository reports whether the prune is that of a configured database's own repository.
 func (o *pruneOptions) isOfOwnRepository() bool {
-	whole := o.DB.Whole()
-	return whole.Data != "" && whole.Repository.Is(o.DB.Repository)
+	owner := o.DB.Owner().Configured
+	return owner.Data != "" && owner.Repository.Is(o.DB.Repository)
 }
 
 // recheckReferences ends the finding about broken references if they are mended, so that it holds no chain.
@@ -87,7 +87,7 @@ func (o *pruneOptions) recheckReferences(ctx context.Context, log *slog.Logger) 
 	if o.DryRun || !o.isOfOwnRepository() {
 		return
 	}
-	data := o.DB.Whole().Data
+	data := o.DB.Owner().Configured.Data
 	own := crossref.Database{Data: data}
 	if repo := backend.Dir(o.DB.Repository.Local()); repo != "" {
 		own.Repository = repo
@@ -117,7 +117,7 @@ func (o *pruneOptions) vetoForReferences(ctx context.Context, keep retention.Kee
 	}
 
 	all := configuredDatabases(ctx, &o.Common)
-	db, ok := databaseAt(all, o.DB.Whole().Data)
+	db, ok := databaseAt(all, o.DB.Owner().Configured.Data)
 	if !ok {
 		return nil
 	}

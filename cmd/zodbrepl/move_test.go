@@ -15,10 +15,10 @@ import (
 
 // move is one way to bring the master from a/ and repo to c/ and c/repo.
 type move struct {
-	option, host string
-	repository   string // copied, outdated, shared, or left
-	isPromoted   bool
-	isBare       bool // only Data.fs and the blobs come along
+	host       string
+	repository string // copied, outdated, shared, or left
+	isPromoted bool
+	isBare     bool // only Data.fs and the blobs come along
 }
 
 // newMovingSite returns a site with a backup and a standby. OLD and NEW are the options of the two servers.
@@ -71,9 +71,9 @@ func (m move) try(t *testing.T, kind string) {
 	refusals := []string{s.run(3, "backup NEW"), s.run(2, "check --preflight NEW"), s.run(2, "check NEW")}
 	for _, refusal := range refusals {
 		require.Regexp(t, "has moved here.*backup --adopt --target ", refusal)
-		require.NotRegexp(t, " --take-over| --anew", refusal)
+		require.NotRegexp(t, " --anew", refusal)
 	}
-	printed := s.run(0, "backup NEW "+m.option)
+	printed := s.run(0, "backup NEW --adopt")
 	if m.isPromoted && m.isBare { // without its state, the status of its time as a standby is that of another node
 		printed = regexp.MustCompile(`.*the former master does not follow yet.*\n`).ReplaceAllString(printed, "")
 	}
@@ -104,37 +104,28 @@ func (m move) try(t *testing.T, kind string) {
 
 func TestAMoveTakesOneOption(t *testing.T) {
 	for _, m := range []move{
-		{option: "--adopt", host: "c", repository: "left"},
-		{option: "--adopt", host: "c", repository: "outdated", isBare: true},
-		{option: "--take-over", host: "a", repository: "copied"},
-		{option: "--take-over", host: "c", repository: "left", isPromoted: true},
+		{host: "c", repository: "left"},
+		{host: "c", repository: "outdated", isBare: true},
+		{host: "a", repository: "copied"},
+		{host: "c", repository: "left", isPromoted: true},
 	} {
 		t.Run(fmt.Sprint(m), func(t *testing.T) { m.try(t, "directory") })
 	}
 }
 
-func TestEveryMoveTakesEitherOption(t *testing.T) {
-	testkit.Long(t, "it makes 96 moves")
+func TestEveryMoveIsAdopted(t *testing.T) {
+	testkit.Long(t, "it makes 48 moves")
 	for _, kind := range []string{"directory", "encrypted sftp", "encrypted bucket"} {
 		for _, repository := range []string{"copied", "outdated", "shared", "left"} {
-			for bits := range 16 {
-				m := move{option: []string{"--adopt", "--take-over"}[bits&1], host: []string{"a", "c"}[bits>>1&1],
-					repository: repository, isPromoted: bits&4 != 0, isBare: bits&8 != 0}
+			for bits := range 8 {
+				m := move{host: []string{"a", "c"}[bits&1],
+					repository: repository, isPromoted: bits&2 != 0, isBare: bits&4 != 0}
 				if kind == "directory" || m.host == "c" && !m.isBare {
 					t.Run(fmt.Sprint(kind, m), func(t *testing.T) { m.try(t, kind) })
 				}
 			}
 		}
 	}
-}
-
-func TestAScriptWithTakeOverDoesNotTakeAMoveBack(t *testing.T) {
-	m := move{host: "a", repository: "shared"}
-	s := newMovingSite(t, "directory", m)
-	s.copyToNewServer(m)
-	s.run(0, "backup NEW --adopt")
-	s.run(3, "backup OLD --take-over")
-	s.run(0, "backup NEW")
 }
 
 func TestAMoveThatLeavesBackedUpCommitsBehindIsRefused(t *testing.T) {
@@ -168,32 +159,30 @@ func TestAScriptWithAdoptNeverPromotesAStaleMaster(t *testing.T) {
 
 func TestALiveBackupAdoptsAfterAMove(t *testing.T) {
 	testkit.Long(t, "it starts processes")
-	for _, option := range []string{"--adopt", "--take-over"} {
-		for _, repository := range []string{"copied", "outdated", "left"} {
-			m := move{option: option, host: "c", repository: repository, isPromoted: repository == "copied"}
-			t.Run(fmt.Sprint(m), func(t *testing.T) {
-				s := newMovingSite(t, "directory", m)
-				s.copyToNewServer(m)
-				live := s.start("backup --live NEW " + option)
-				watch := s.start("watch --node-name b B --from READ")
-				for _, content := range []string{"second", "third"} {
-					s.upload(4, content)
-					require.Eventually(t, func() bool {
-						followed, _ := os.ReadFile("b/Data.fs")
-						return string(followed) == string(s.read(s.data))
-					}, time.Minute, 10*time.Millisecond)
+	for _, repository := range []string{"copied", "outdated", "left"} {
+		m := move{host: "c", repository: repository, isPromoted: repository == "copied"}
+		t.Run(fmt.Sprint(m), func(t *testing.T) {
+			s := newMovingSite(t, "directory", m)
+			s.copyToNewServer(m)
+			live := s.start("backup --live NEW --adopt")
+			watch := s.start("watch --node-name b B --from READ")
+			for _, content := range []string{"second", "third"} {
+				s.upload(4, content)
+				require.Eventually(t, func() bool {
+					followed, _ := os.ReadFile("b/Data.fs")
+					return string(followed) == string(s.read(s.data))
+				}, time.Minute, 10*time.Millisecond)
+			}
+			s.stop(live)
+			s.stop(watch)
+			for line := range strings.Lines(live.stderr.String()) {
+				// The standby may report the moment between the two entries of a promotion.
+				if !strings.Contains(line, "condition=no-master") && !strings.Contains(line, "follows again") {
+					require.NotContains(t, line, "WARN")
 				}
-				s.stop(live)
-				s.stop(watch)
-				for line := range strings.Lines(live.stderr.String()) {
-					// The standby may report the moment between the two entries of a promotion.
-					if !strings.Contains(line, "condition=no-master") && !strings.Contains(line, "follows again") {
-						require.NotContains(t, line, "WARN")
-					}
-				}
-				s.requireRecovered("-r READ")
-			})
-		}
+			}
+			s.requireRecovered("-r READ")
+		})
 	}
 }
 

@@ -91,8 +91,8 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 			s.run(0, "watch --once B --from READ --node-name b")
 			s.run(0, "promote B --node-name b")
 			s.run(0, "backup B -r b/repo --target WRITE --node-name b")
-			s.run(3, "backup A -r repo --target WRITE --node-name a --take-over") // a stale master
-			s.run(3, "backup A -r repo --target WRITE --node-name a --take-over")
+			s.run(3, "backup A -r repo --target WRITE --node-name a --adopt") // a stale master
+			s.run(3, "backup A -r repo --target WRITE --node-name a --adopt")
 			writer := s.read("keys/writer.key")
 			for _, lost := range []string{"a", "b", "repo", "keys/writer.key"} {
 				require.NoError(t, os.RemoveAll(lost))
@@ -115,9 +115,9 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 			require.NoError(t, checkJSON("check", []byte(preflight)))
 			for _, said := range []string{steps, preflight, s.run(3, "backup")} {
 				require.Regexp(t, "b is lost for good.*backup --adopt", said)
-				require.NotRegexp(t, "--take-over|--replaced|--anew", said)
+				require.NotRegexp(t, "--replaced|--anew", said)
 			}
-			require.Contains(t, s.run(6, "backup --take-over A -r repo"), "no history to take over")
+			require.Contains(t, s.run(6, "backup --adopt A -r repo"), "no history to take over")
 			require.Contains(t, s.run(3, "backup A -r repo --target WRITE"), "backup --adopt --target ")
 			require.NotRegexp(t, "broken|missing|had no log", s.run(0, "backup --adopt"))
 			s.upload(2, "second")

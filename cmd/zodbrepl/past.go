@@ -89,10 +89,11 @@ func readPast(ctx context.Context, c *app.Common, probes *timeout.Probes, log *s
 // nextPrune returns what zodbrepl prune would keep now of the repository of a command; without a Keep if nothing says
 // what to keep.
 func nextPrune(c *app.Common) (retention.Options, error) {
-	o, err := pruneOptionsFor(c, c.DB.Repository)
+	r, err := c.DB.Retention()
 	if err != nil {
 		return retention.Options{}, err
 	}
+	o := pruneOptions{Common: *c}
 	o.DryRun = true
-	return o.policy()
+	return o.policy(r)
 }

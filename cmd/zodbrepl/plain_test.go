@@ -25,7 +25,8 @@ func TestForeignTextDoesNotCommandTheTerminal(t *testing.T) {
 	require.NoError(t, grow(data, true, 1, 300, "", false))
 	for _, args := range [][]string{
 		{"list", "-r", repo}, {"verify", "-r", repo}, {"log", "-r", repo}, {"recover", "-r", repo, "-o", data + "2"},
-		{"backup", "-v", "-f", data, "-r", repo}, {"ship", "-r", repo, "--target", repo + evil}, {"inspect", data + evil},
+		{"backup", "-v", "-f", data, "-r", repo}, {"ship", "-r", repo, "--target", repo + evil},
+		{"inspect", data + evil},
 		{"status", "--data", data}, {"check-fs", data}, {"index", data}, {evil}, {"repozo", "-V", "-r", data},
 	} {
 		_, stdout, stderr := runHere(t, args...)

@@ -17,9 +17,11 @@ import (
 // execFindings reports whether this user may start the units of the setting exec, if that is a plain systemctl start.
 // The setting matters only at a promotion, so no finding is worse than a warning.
 func execFindings(ctx context.Context, c *app.Common) (found []monitor.Finding) {
-	promote, _ := app.Resolve[*promoteOptions](promoteCommand(), c) // promote reports an invalid setting
-	watch, _ := app.Resolve[*watchOptions](watchCommand(), c)       // tryNotifications reports an invalid setting
-	units := polkit.UnitsStartedBy(promote.exec)
+	var command string
+	var acceptsHandover bool
+	_ = c.ReadSettings("exec", app.TextFlag(&command, "exec", "", "")) // promote and watch report an invalid setting
+	_ = c.ReadSettings("accept-handover", app.BoolFlag(&acceptsHandover, "accept-handover", ""))
+	units := polkit.UnitsStartedBy(command)
 	if len(units) == 0 || !polkit.IsAsked() {
 		return nil
 	}
@@ -36,10 +38,10 @@ func execFindings(ctx context.Context, c *app.Common) (found []monitor.Finding) 
 		case !errors.Is(err, polkit.ErrDenied):
 			finding.Text = fmt.Sprintf("exec: cannot determine whether %s may start %s: %s", account, unit, err)
 			finding.Next = "check that the unit exists, and that D-Bus and polkit are running"
-		case watch.acceptHandover:
+		case acceptsHandover:
 			finding.Text = fmt.Sprintf("exec would be denied: %s may not start %s, so a handover to this host would "+
 				"start no ZEO server", account, unit)
-			finding.Next = execRemedy(account, promote.exec)
+			finding.Next = execRemedy(account, command)
 		default: // only promote runs the command, and a site may always promote as root
 			finding.Level = triage.OK
 			finding.Text = fmt.Sprintf("exec needs root: %s may not start %s, so run promote as root", account, unit)

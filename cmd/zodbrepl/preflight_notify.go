@@ -24,11 +24,10 @@ func tryNotifications(ctx context.Context, o *app.Common) (found []monitor.Findi
 		return receiver
 	}
 	for _, command := range app.NamesWith(app.Pings) {
-		other, err := app.Resolve[app.Options](app.FindCommand(command), o)
-		if err != nil {
+		c := *o
+		if err := c.ReadNotifications(command); err != nil {
 			return append(found, monitor.Finding{Level: triage.Critical, Text: err.Error(), Next: fault.Next(err)})
 		}
-		c := other.Shared()
 		config := notify.Config{Operation: "check", Version: version, Terminal: true,
 			Webhook: once(cmp.Or(o.Webhook, c.Webhook)), Command: once(cmp.Or(o.Notify, c.Notify)),
 			Ping: once(cmp.Or(o.Ping, c.Ping)),

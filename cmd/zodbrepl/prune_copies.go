@@ -28,12 +28,10 @@ import (
 
 // survivors are the copies of a master's site, of which one is being pruned.
 type survivors struct {
-	db      site.Database
-	own     site.Address
-	targets []site.Address // of this job
+	db      site.Database // with the master's own repository
+	targets site.Copies
 	to      transport.Options
-	policy  auditor.Policy
-	// isAfterShipment: policy is that of the command which the prune follows.
+	// isAfterShipment: the prune follows a backup or a shipment.
 	isAfterShipment bool
 
 	pruned site.Address
@@ -41,18 +39,23 @@ type survivors struct {
 	longer []site.Address // the copies whose policy retains more
 }
 
+// survivorsOf returns the copies of a database, given its own repository, and the targets of the command.
+func survivorsOf(ctx context.Context, db site.Database, own site.Address, targets []site.Address) survivors {
+	db = db.Owner() // -r changes the policy of this prune, not those of the other copies
+	db.Repository = own
+	others, _ := db.Copies(ctx, site.Target|site.Remembered) // backup and check report the error
+	return survivors{db: db, targets: append(db.CopiesAt(site.Target, targets...), others.Besides(targets...)...)}
+}
+
 // veto is a retention.Veto.
 func (v survivors) veto(ctx context.Context, goes func(string) bool, last history.Name) error {
-	repo := backend.Dir(v.own.Local())
-	others, _ := v.db.OtherTargets(ctx, repo, v.targets)
-	all := slices.Concat([]site.Address{v.own}, v.targets, others)
+	all := append([]site.Address{v.db.Repository}, v.targets.Addresses()...)
 	if !slices.ContainsFunc(all, v.pruned.LeadsTo) {
 		return nil
 	}
-	s := auditor.OpenSite(v.db, repo, all[1:], v.to)
+	s := auditor.OpenSite(v.db, backend.Dir(v.db.Repository.Local()), v.targets, v.to)
 	defer s.Close()
 	s.MayWrite = true
-	v.policy.Apply(s, v.own, v.targets) // the others have no policy
 	var objections []error
 	for i, c := range s.Copies {
 		e := audit.Expiry{From: v.place, Goes: goes, Last: last, IsRetained: slices.ContainsFunc(v.longer, all[i].Is)}
@@ -89,30 +92,28 @@ func probe(ctx context.Context, c audit.Copy, e audit.Expiry) error {
 // veto returns the retention.Veto of the other copies. Only the master knows them, and may heal them.
 func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog.Logger) retention.Veto {
 	return func(ctx context.Context, goes func(string) bool, last history.Name) (err error) {
-		repo, ok := o.mastersRepository()
-		if !ok {
+		if _, ok := o.mastersRepository(); !ok {
 			return nil
 		}
-		v := survivors{db: o.DB, own: o.ownRepository(), targets: o.targets, pruned: o.DB.Repository, place: place}
-		settings := o.WithWhole() // -r changes the policy of this prune, not those of the other copies
-		v.policy = o.policies
-		v.isAfterShipment = o.policies != nil
-		if !v.isAfterShipment { // another host may prune a target, and then by the same settings
-			v.policy = policiesOf(settings, true)
+		db, isAfterShipment := o.DB, o.origin.Name != ""
+		if !isAfterShipment { // another host may prune a target, and then by the same settings
+			db.PrunesTargets = new(true)
 		}
-		if others, areRemembered := o.DB.OtherTargets(ctx, repo, v.targets); !areRemembered { // these have no policy
-			v.targets = slices.Concat(v.targets, others)
-		}
+		v := survivorsOf(ctx, db, o.ownRepository(), o.targets)
+		v.pruned = o.DB.Repository
+		v.place = place
+		v.isAfterShipment = isAfterShipment
+
+		withPolicy := v.targets.Of(site.Target)
 		if v.to, err = o.Connect(log); err == nil {
-			err = app.CheckTargets(v.targets)
+			err = app.CheckTargets(withPolicy.Addresses())
 		}
 		if err != nil {
 			return err
 		}
-		for _, where := range append([]site.Address{v.own}, v.targets...) {
-			other, err := keepOf(settings, where)
-			if err != nil || retainsMore(other, p.Keep) {
-				v.longer = append(v.longer, where)
+		for _, c := range append(v.db.CopiesAt(site.Own, v.db.Repository), withPolicy...) {
+			if other, err := c.Keep(); err != nil || retainsMore(other, p.Keep) {
+				v.longer = append(v.longer, c.Address)
 			}
 		}
 		return errors.Join(o.vetoForReferences(ctx, p.Keep, log), v.veto(ctx, goes, last))
@@ -126,7 +127,7 @@ func (o *pruneOptions) mastersRepository() (_ backend.Dir, ok bool) {
 	if repo == "" || own != o.origin && !audit.BacksUpInto(repo) {
 		return "", false
 	}
-	if data := cmp.Or(o.DB.Configured.Data, o.DB.Whole().Data); data != "" {
+	if data := cmp.Or(o.DB.Configured.Data, o.DB.Owner().Configured.Data); data != "" {
 		if st, _, _ := node.ReadState(data); st.Role == node.Standby {
 			return "", false
 		}
@@ -174,7 +175,7 @@ func (s siteRecords) Known(ctx context.Context) placement.Known {
 // ownRepository returns this host's repository of the database that is pruned. If that is unknown, it is the pruned
 // copy itself.
 func (o *pruneOptions) ownRepository() site.Address {
-	return cmp.Or(o.origin, o.DB.Whole().Repository, o.DB.Repository)
+	return cmp.Or(o.origin, o.DB.Owner().Configured.Repository, o.DB.Repository)
 }
 
 // notePruned tells this host's audit which chains a prune has removed from a copy. After a failure or a crash, the

@@ -1,12 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"slices"
-
-	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
@@ -17,11 +16,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/transport"
 )
-
-func pruneTargetsFlag(to *bool) cli.Flag {
-	return app.BoolFlag(to, "prune-targets", "then remove old chains from the targets as zodbrepl prune does, once a "+
-		"day. A target may have its own retention policy: sftp://bms2/x?keep-daily=7")
-}
 
 // dailyPrune is the prune that follows a backup or a shipment.
 type dailyPrune struct {
@@ -89,24 +83,34 @@ func (d dailyPrune) onceADay(ctx context.Context, where site.Address, prune func
 // prune runs prune on the repository or a target, with its own hooks and notifications, and prints no result.
 // It has no time limit, because no backup waits for it: see housekeeping.
 func (d dailyPrune) prune(ctx context.Context, where site.Address, isTarget bool) error {
-	o, err := pruneOptionsFor(d.after, where)
+	o, err := d.optionsFor(where, isTarget)
 	if err != nil {
 		return err
 	}
+	r, err := o.DB.Retention()
+	if err != nil {
+		return err
+	}
+
 	d.audit.Turn(ctx)
 	out := app.Notifying(ctx, *d.out, o, false) // the output passes the filter of the other command
-	o.targets = d.after.DB.Targets
-	o.policies = d.audit.Policy
-	o.brief = isTarget
-	o.isOfTarget = isTarget
-	o.origin = d.after.DB.Repository
 	out.Stdout = io.Discard
 	out.JSON = false
 	return app.WithHooks(ctx, o, out, func() (any, error) {
-		err := runPrune(ctx, o, out)
+		err := o.prune(ctx, r, out)
 		if fault.IsDamage(err) && app.RecordDamage(ctx, &o.Common, out.Logger(), err) && d.audit.Turn(ctx) {
-			err = runPrune(ctx, o, out) // the audit has healed what the prune has found
+			err = o.prune(ctx, r, out) // the audit has healed what the prune has found
 		}
 		return nil, err
 	})
+}
+
+// optionsFor returns the options of the prune of a copy.
+func (d dailyPrune) optionsFor(where site.Address, isTarget bool) (*pruneOptions, error) {
+	shared, err := d.after.ForStep(pruneCommand())
+	o := &pruneOptions{Common: shared, origin: d.after.DB.Repository, targets: d.after.DB.Targets,
+		isOfTarget: isTarget}
+	o.Repository = where.String()
+	o.DB.Repository = where
+	return o, cmp.Or(err, o.ReadSettings("jobs", o.JobsFlag()), o.ReadNotifications("prune"))
 }

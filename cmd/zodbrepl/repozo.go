@@ -85,11 +85,11 @@ func runRepozo(ctx context.Context, args []string, stdout, stderr io.Writer) int
 // paths returns the options that a command of zodbrepl would have. repozo reads no configuration.
 func (o repozoOptions) paths() *app.Common {
 	c := &app.Common{Command: "repozo", Data: cmp.Or(o.file, o.output), Repository: o.repository}
-	of := site.Sources{Options: site.Settings{Blobs: o.blobs, Repository: site.Parse(o.repository)}}
+	of := site.Selection{Options: site.Settings{Blobs: o.blobs, Repository: site.Parse(o.repository)}}
 	if o.backup {
 		c.Use, of.Use = site.Ships, site.Ships
 	}
-	c.DB, _ = site.Resolve(of) // it has no targets
+	c.DB, _ = site.Site{}.Resolve(of) // it has no targets
 	return c
 }
 
@@ -143,19 +143,29 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 		Version: version, Log: r.log,
 		Blobs: incremental.BlobOptions{Directory: r.blobs, None: r.noBlobs, Told: new(sync.Once)},
 	}
+	db := site.Database{Settings: site.Settings{Repository: r.paths().DB.Repository}}
 	if r.killOld {
-		own := r.paths().DB.Repository
-		o.Veto = survivors{own: own, pruned: own, place: r.dir, to: transport.Options{Log: r.log}}.veto
+		o.Veto = func(ctx context.Context, goes func(string) bool, last history.Name) error {
+			v := survivorsOf(ctx, db, db.Repository, nil)
+			v.pruned = db.Repository
+			v.place = r.dir
+			v.to = transport.Options{Log: r.log}
+			return v.veto(ctx, goes, last)
+		}
 	}
 	if r.gzip {
 		o.Codec = "gzip"
 	}
-	a := &auditor.Runner{Repo: r.dir, Data: r.file, Blobs: r.blobs, To: transport.Options{Log: r.log}}
+	a := &auditor.Runner{DB: db, Repo: r.dir, Data: r.file, Blobs: r.blobs, To: transport.Options{Log: r.log}}
 	heals := func(err error) bool { // a full in the place of a lost entry would diverge from the targets
 		if err != nil {
 			a.BackedUp(err)
 		}
-		return auditor.MayBeDamage(err) && len(site.ShippedFrom(ctx, r.dir)) > 0 && a.Turn(ctx)
+		if !auditor.MayBeDamage(err) {
+			return false
+		}
+		targets, _ := db.Copies(ctx, site.Remembered)
+		return len(targets) > 0 && a.Turn(ctx)
 	}
 	// A ship of this host may send patches.
 	o, err := transport.Prepare(ctx, transport.ContinueOptions{Repository: r.dir, Data: o.Data}, o)

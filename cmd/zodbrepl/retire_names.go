@@ -94,8 +94,10 @@ func (o *retireOptions) isShortFor(typed, full site.Address) bool {
 // copies returns the addresses of each copy, the repository first. A copy must not stand in for itself under another
 // address.
 func (o *retireOptions) copies(ctx context.Context, typed site.Address, now time.Time) (copies [][]site.Address) {
-	named := slices.Concat([]site.Address{o.DB.Repository}, o.DB.Targets, o.DB.Whole().Targets)
-	others := slices.Concat(o.DB.OtherCopies(app.ShortPatience), o.remembered(ctx, now), o.noted(ctx, typed))
+	configured, _ := o.DB.Owner().Copies(ctx, site.Target) // backup and check report the error
+	named := append(o.DB.Written(), configured...).Addresses()
+	fallbacks := o.DB.Fallbacks(ctx, app.ShortPatience).Addresses()
+	others := slices.Concat(fallbacks, o.remembered(ctx, now), o.noted(ctx, typed))
 	for _, a := range slices.Concat(named, others) {
 		i := slices.IndexFunc(copies, func(aliases []site.Address) bool {
 			isFormerURL := !slices.ContainsFunc(named, a.Is) && auditstate.IsSameCopy(a.Name, aliases[0].Name)
@@ -114,7 +116,8 @@ func (o *retireOptions) copies(ctx context.Context, typed site.Address, now time
 func (o *retireOptions) remembered(ctx context.Context, now time.Time) []site.Address {
 	repo := backend.Dir(o.DB.Repository.Local())
 	return askDirectory(ctx, repo, func() []site.Address {
-		return append(site.ShippedFrom(ctx, repo), site.ParseAll(retire.Awaited(ctx, repo, now))...)
+		shipped, _ := o.DB.Copies(ctx, site.Remembered)
+		return append(shipped.Addresses(), site.ParseAll(retire.Awaited(ctx, repo, now))...)
 	})
 }
 
@@ -144,7 +147,11 @@ func askDirectory(ctx context.Context, dir backend.Dir, read func() []site.Addre
 // longer configured has the policy of the URL of its last shipment. If that is not known, it retains all chains.
 func (o *retireOptions) policyOf(ctx context.Context, where site.Address, others []*retire.Copy,
 	c *retire.Copy) placement.Policy {
-	policy := configuredPolicies(&o.Common)(where, len(others) > 0).OfShip
+	kind := site.Target
+	if len(others) == 0 {
+		kind = site.Own
+	}
+	policy := o.DB.CopyAt(kind, where).Policies().OfShip
 	typed, _ := transport.KeepOf(where.String())
 	if len(others) == 0 || c.ConfiguredIn != "" || typed != (retention.Keep{}) {
 		return policy
@@ -169,14 +176,15 @@ func (o *retireOptions) openCopy(ctx context.Context, aliases []site.Address, lo
 	c := &retire.Copy{Address: site.Absolute(where.String()), Dir: where.Local()}
 	c.Place, c.Err = o.OpenBriefly(ctx, where, nil, log)
 
-	env, _ := app.EnvironmentDatabase()
-	whole := o.DB.Whole()
+	owner := o.DB.Owner()
+	configured, _ := owner.Copies(ctx, site.Target) // backup and check report the error
 	for _, a := range aliases {
 		c.Names = append(c.Names, a.Name)
-		if slices.ContainsFunc(site.Of(env).Targets, a.Is) {
+		if slices.ContainsFunc(o.DB.Site.Environment.Targets, a.Is) {
 			c.ConfiguredIn = "ZODBREPL_TARGETS"
-		} else if slices.ContainsFunc(whole.Targets, a.Is) {
-			c.ConfiguredIn = "the targets of " + whole.Name + " in " + cmp.Or(o.ConfigPath, app.DefaultConfig)
+		} else if slices.ContainsFunc(configured.Addresses(), a.Is) {
+			c.ConfiguredIn = "the targets of " + owner.Configured.Name + " in " +
+				cmp.Or(o.ConfigPath, app.DefaultConfig)
 		}
 	}
 	return c

@@ -303,7 +303,7 @@ func (p printedCommand) checkDatabase(c, run *app.Common) error {
 		return errors.New("it has no target")
 	case p.Use.Has(site.Ships) && c.DB.Repository.Local() == "":
 		return errors.New("its repository is not a plain directory")
-	case p.Use.Has(site.Repairs) && c.Data == "" && c.DB.OtherCopies(reviewLimit) == nil:
+	case p.Use.Has(site.Repairs) && c.Data == "" && c.DB.Fallbacks(context.Background(), reviewLimit) == nil:
 		return errors.New("it knows no other copy")
 	case c.Storage != run.Storage && strings.Contains(p.line, "the database "+c.Storage+":"): // the step says so
 		return nil

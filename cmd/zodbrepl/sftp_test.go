@@ -144,7 +144,8 @@ func TestOneTargetOfSeveralThatFailsIsNamedAndHoldsBackNoOther(t *testing.T) {
 		}
 		return sshtest.Pass
 	})
-	stdout, stderr := p.run(1, "ship", "--json", "-r", "repo", "--target", p.url()+"/one", "--target", p.url()+"/two", "--target",
+	stdout, stderr := p.run(1, "ship", "--json", "-r", "repo", "--target", p.url()+"/one", "--target", p.url()+"/two",
+		"--target",
 		p.url()+"/three")
 	require.Contains(t, stderr, "target "+p.url()+"/two is full")
 	require.Contains(t, stderr, p.url()+"/three does not exist")

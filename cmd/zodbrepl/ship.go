@@ -85,9 +85,9 @@ environment, ~/.aws or a role. With --key, every target is encrypted.`,
 
 type shipOptions struct {
 	app.Common
-	targets                 []string
-	all, anew, pruneTargets bool
-	begin, patches          bool
+	targets        []string
+	all, anew      bool
+	begin, patches bool
 }
 
 func (o *shipOptions) Flags() []cli.Flag {
@@ -101,7 +101,7 @@ func (o *shipOptions) Flags() []cli.Flag {
 				"fill an emptied target without a warning from check"),
 		app.BoolFlag(&o.begin, "begin", "send no backup, but mark an unused prefix of a bucket as an empty target: "+
 			"once, before the first recover --if-missing of a new site"),
-		patchesFlag(&o.patches), pruneTargetsFlag(&o.pruneTargets),
+		patchesFlag(&o.patches), o.PruneTargetsFlag(),
 		o.JSONFlag(), o.VerboseFlag(),
 	)
 }
@@ -148,7 +148,7 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 		return nil, err
 	}
 	a := &auditor.Runner{DB: o.DB, Repo: repo, Targets: o.DB.Targets, Blobs: hints.LastBlobLook(ctx, repo).Directory,
-		To: to, Retries: true, Policy: policiesOf(&o.Common, o.pruneTargets), Patches: o.patches}
+		To: to, Retries: true, Patches: o.patches}
 	a.BackedUp(nil)
 	a.Shipped(results, err)
 	defer older.fillGaps(ctx, a)
@@ -159,12 +159,12 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 		}
 		a.Shipped(results, err)
 	}
-	recorder{&o.Common, repo, o.pruneTargets, to, new(sync.Mutex)}.afterShipment(ctx, results)
+	recorder{&o.Common, repo, to, new(sync.Mutex)}.afterShipment(ctx, results)
 	if o.all {
 		err = errors.Join(err, older.send(ctx, results))
 	}
 	err = cmp.Or(err, out.Quietly(results, func(w io.Writer) { printShip(w, results) }))
-	if o.pruneTargets {
+	if o.PruneTargets {
 		dailyPrune{&o.Common, out, repo, a}.ofTargets(ctx, results, err)
 	}
 	return results, err

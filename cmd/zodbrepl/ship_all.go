@@ -34,7 +34,7 @@ type olderChains struct {
 
 // policyOf returns what a target retains.
 func (o olderChains) policyOf(target site.Address) placement.Policy {
-	return policiesOf(&o.Common, o.pruneTargets)(target, true).OfShip
+	return o.DB.CopyAt(site.Target, target).Policies().OfShip
 }
 
 // fillGaps sends each copy the chains that the audit finds it to miss. With --all it tries every known gap, also that
@@ -166,7 +166,7 @@ func (o olderChains) openDonors(ctx context.Context, target site.Address) []back
 	if o.DB.Configured.Repository.Name == "" {
 		return donors
 	}
-	for _, where := range o.DB.OtherCopies(app.ShortPatience) {
+	for _, where := range o.DB.Fallbacks(ctx, app.ShortPatience).Addresses() {
 		// The directory that a master would follow as a standby need not exist yet.
 		isOptional := where.Dir != "" && !slices.ContainsFunc(o.DB.Configured.Targets, where.Is)
 		if where.LeadsTo(target) || isOptional && !app.IsPresent(where.Dir) {

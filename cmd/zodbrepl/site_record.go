@@ -15,15 +15,14 @@ import (
 // recorder keeps the site's record in the targets to which a command ships. Only a configured target gets one: a
 // command line with paths knows no policy, and a copy for one occasion has no master.
 type recorder struct {
-	of     *app.Common // the options of that command
-	repo   backend.Dir
-	prunes bool // see pruneTargetsFlag
-	to     transport.Options
-	hint   *sync.Mutex
+	of   *app.Common // the options of that command
+	repo backend.Dir
+	to   transport.Options
+	hint *sync.Mutex
 }
 
 func (b *backup) recorder() recorder {
-	return recorder{&b.Common, b.base.Repository, b.pruneTargets, b.to, new(sync.Mutex)}
+	return recorder{&b.Common, b.base.Repository, b.to, new(sync.Mutex)}
 }
 
 func (r recorder) isFor(target site.Address) bool {
@@ -32,14 +31,14 @@ func (r recorder) isFor(target site.Address) bool {
 
 func (r recorder) keeper(target site.Address, place backend.Place, log *slog.Logger) siterecord.Keeper {
 	policy := func() (siterecord.Policy, error) {
-		// A backup by hand without --prune-targets must not change the policy of a site that has the setting.
-		configured, err := app.Resolve[*shipOptions](shipCommand(), r.of)
+		configured, err := r.of.DB.Retention()
 		if err != nil {
 			return siterecord.Policy{}, err
 		}
-		keep, err := keepOf(r.of, target)
-		return siterecord.Policy{Keep: keep, Prunes: r.prunes || configured.pruneTargets,
-			TimeZone: configured.TimeZone}, err
+		keep, err := r.of.DB.CopyAt(site.Target, target).KeepBy(configured.Keep)
+		// A backup by hand without --prune-targets must not change the policy of a site that has the setting.
+		prunes := r.of.PruneTargets || configured.PrunesTargets
+		return siterecord.Policy{Keep: keep, Prunes: prunes, TimeZone: configured.TimeZone}, err
 	}
 	return siterecord.Keeper{Repository: r.repo, Name: target.Name, Target: place, Policy: policy, Log: log,
 		HintLock: r.hint}

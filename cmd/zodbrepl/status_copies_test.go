@@ -159,7 +159,7 @@ func TestANewOrMovedCopyRaisesNoAlarmUntilItIsOverdue(t *testing.T) {
 			require.NoError(s.t, os.Remove("a/Data.fs.zodbrepl-copies"))
 			require.NoError(s.t, os.Mkdir("repo", 0o750))
 			s.configure("node-name: new\ntargets: ['TARGET']" + limits)
-			s.run(0, "backup --take-over")
+			s.run(0, "backup --adopt")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

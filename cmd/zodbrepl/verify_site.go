@@ -12,6 +12,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/audit"
@@ -84,7 +85,7 @@ type siteCheck struct {
 	putOff     error // the damage of the repository, if all of it only waits for space
 }
 
-func (o *verifyOptions) wholeSite(out *ui.Console) (s *siteCheck, err error) {
+func (o *verifyOptions) wholeSite(ctx context.Context, out *ui.Console) (s *siteCheck, err error) {
 	s = &siteCheck{out: out}
 	if s.budget.Bytes, err = units.ParseBytes(o.maxDownload); err != nil {
 		return nil, fault.New(fault.Usage, "verify: --max-download %q", o.maxDownload).Because(err).
@@ -99,14 +100,13 @@ func (o *verifyOptions) wholeSite(out *ui.Console) (s *siteCheck, err error) {
 		st, _, _ = node.ReadState(data) // the comparison of Data.fs reports the error
 	}
 	if repo := backend.Dir(o.DB.Repository.Local()); repo != "" && st.Role != node.Standby {
-		targets, unknown := o.DB.Shipped()
+		targets, unknown := o.DB.Copies(ctx, site.Target)
 		to, err := o.Connect(out.Logger())
-		if s.unknown = cmp.Or(unknown, err, app.CheckTargets(targets)); s.unknown != nil {
+		if s.unknown = cmp.Or(unknown, err, app.CheckTargets(targets.Addresses())); s.unknown != nil {
 			targets = nil
 		}
 		s.Site = auditor.OpenSite(o.DB, repo, targets, to)
 		s.MayWrite = audit.BacksUpInto(repo)
-		configuredPolicies(&o.Common).Apply(s.Site, o.DB.Repository, targets)
 	}
 	if s.Blobs = o.DB.Configured.Blobs; s.Blobs == "" && st.Blobs != nil {
 		s.Blobs = st.Blobs.Directory

@@ -89,9 +89,9 @@ func (o *waitOptions) Complete(line app.CommandLine) error {
 	}
 	st, _, err := node.ReadState(db.Data)
 	if err == nil && (st.Role == node.Standby || o.From == "") { // a standby writes nothing into its own repository
-		var watch *watchOptions
-		if watch, err = app.Resolve[*watchOptions](watchCommand(), db); watch.From != "" {
-			o.From, o.targets = watch.From, nil
+		var standby site.Database
+		if standby, err = db.DB.For(site.Follows); standby.From.Name != "" {
+			o.From, o.targets = standby.From.String(), nil
 		}
 	}
 	return err

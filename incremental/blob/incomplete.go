@@ -10,8 +10,8 @@ import (
 	"zodbrepl/internal/sys/durable"
 )
 
-// IncompletePath returns the path of the mark that a blob directory has while recover restores blobs into it, and after
-// an interruption. The blobs that are missing in a marked directory must not be reported as lost.
+// IncompletePath returns the path of the mark that a blob directory has while recover restores blobs into it, and
+// after an interruption. The blobs that are missing in a marked directory must not be reported as lost.
 func IncompletePath(dir string) string { return filepath.Join(dir, ".zodbrepl-incomplete") }
 
 // MarkIncomplete marks a blob directory, durably.

@@ -16,8 +16,8 @@
 // records in the same directory, such as the audit's warning that recovery points are gone. docs/format.md lists the
 // files and what their loss costs.
 //
-// The map Told of a hint holds the warnings that were given, and facts that decide what a later run does. Each fact has
-// accessors, such as [SetWantsPatches]. Its key is stored data, and must differ from the topic of every warning. A
+// The map Told of a hint holds the warnings that were given, and facts that decide what a later run does. Each fact
+// has accessors, such as [SetWantsPatches]. Its key is stored data, and must differ from the topic of every warning. A
 // setter replaces the map, so an earlier copy of the hint can be compared with the new one.
 //
 // repozo ignores the directory, and ship does not send it.

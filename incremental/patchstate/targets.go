@@ -1,5 +1,5 @@
-// Package patchstate has what a master knows about patches beside its log: which targets have opted in, and what became
-// of the last pack. Its records are hints, which no recovery needs.
+// Package patchstate has what a master knows about patches beside its log: which targets have opted in, and what
+// became of the last pack. Its records are hints, which no recovery needs.
 package patchstate
 
 import (

@@ -49,7 +49,8 @@ func (p *preflight) checkNode(ctx context.Context, v *triage.List) {
 		if p.From == "" {
 			p.From = followed
 		} else if followed != "" && followed != p.From {
-			v.Note(triage.Warning, "check which repository is correct, and give it to both watch and check with --from",
+			v.Note(triage.Warning,
+				"check which repository is correct, and give it to both watch and check with --from",
 				"watch last followed %s, but the configured repository is %s", p.state.Source, p.From)
 		}
 		p.checkServer(v)

@@ -40,8 +40,8 @@ type AbandonedResult struct {
 	isClosed bool // the followed repository has the promotion
 }
 
-// FindAbandoned compares a repository with the last promotion of the Data.fs at the absolute path data. It reads nothing
-// there without a mark, and changes nothing. The caller reports a log that cannot be read.
+// FindAbandoned compares a repository with the last promotion of the Data.fs at the absolute path data. It reads
+// nothing there without a mark, and changes nothing. The caller reports a log that cannot be read.
 func FindAbandoned(ctx context.Context, data string, st node.State, src backend.Source) (AbandonedResult, error) {
 	if _, err := os.Lstat(hints.UndrainedMark(data)); errors.Is(err, fs.ErrNotExist) || st.Role != node.Promoted {
 		return AbandonedResult{}, nil
@@ -57,7 +57,8 @@ func FindAbandoned(ctx context.Context, data string, st node.State, src backend.
 		where, err = s.inJournals(ctx)
 	}
 	if err != nil {
-		return AbandonedResult{}, fault.New(nil, "cannot determine whether the promotion has left transactions in %s", src).
+		return AbandonedResult{}, fault.New(nil,
+			"cannot determine whether the promotion has left transactions in %s", src).
 			Because(err)
 	}
 	res := AbandonedResult{data: data, isClosed: src.String() == st.Source && sight.Line().At.Epoch >= promoted.Epoch}

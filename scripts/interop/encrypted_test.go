@@ -33,7 +33,8 @@ func TestTheRealAgeRecoversAnEncryptedTarget(t *testing.T) {
 	data, blobs := filepath.Join(site, "Data.fs"), filepath.Join(site, "blobs")
 	for _, options := range [][]string{nil, {"--full"}, nil} {
 		p.do("write blobs", call{"data": data, "directory": blobs, "keep_old": false, "seconds": 0.01, "packs": false})
-		zodbrepl(t, append([]string{"backup", "-f", data, "-r", repo, "--blobs", blobs, "--target", url}, options...)...)
+		zodbrepl(t, append([]string{"backup", "-f", data, "-r", repo, "--blobs", blobs, "--target", url},
+			options...)...)
 	}
 	script := rescueScript(t)
 	cmd := exec.Command("bash", "-c", script)

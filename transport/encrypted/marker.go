@@ -27,8 +27,8 @@ const (
 	maxMarker  = 4 << 10
 )
 
-// The guard is a plain file in the log, by which a reader without a key notices that the target is encrypted. An object
-// store has none.
+// The guard is a plain file in the log, by which a reader without a key notices that the target is encrypted. An
+// object store has none.
 const (
 	logGuard  = repository.EncryptedGuard
 	guardText = `{"format": 99999, "epoch": "none: this target is encrypted, see ` + markerName + `"}` + "\n"

@@ -271,7 +271,8 @@ func (s Survey) forgetStandby(ctx context.Context, reports []report) error {
 	// The newest status goes last, so that a repeated run judges the standby by the same one.
 	slices.SortStableFunc(reports, func(a, b report) int { return a.Updated.Compare(b.Updated) })
 	for _, r := range reports {
-		if err := repository.RetireStatus(ctx, r.in.Place, r.Node, s.Now); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := repository.RetireStatus(ctx, r.in.Place, r.Node, s.Now); err != nil &&
+			!errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		crashpoint.At(ctx, "status removed")

@@ -144,8 +144,9 @@ func (s *Source) snapshotOptions() restore.SnapshotOptions {
 		s.Tell(fmt.Sprintf("the search goes on in %s, and reads at most %s; Ctrl-C ends it",
 			fault.Count(chains, "earlier chain"), units.Bytes(size)))
 	}
-	return restore.SnapshotOptions{Source: s.Repository, Others: s.Others, Needs: s.Needs, At: s.At, Scratch: s.Scratch,
-		Jobs: s.Jobs, Log: s.Log, Progress: s.Progress, Seen: s.Seen, Earlier: true, Announce: announce,
+	return restore.SnapshotOptions{Source: s.Repository, Others: s.Others, Needs: s.Needs, At: s.At,
+		Scratch: s.Scratch,
+		Jobs:    s.Jobs, Log: s.Log, Progress: s.Progress, Seen: s.Seen, Earlier: true, Announce: announce,
 		AnnounceSearch: announceSearch}
 }
 

@@ -64,8 +64,9 @@ var operations = []operation{
 		run: `commit blob; tid=$(find zeo/blobs -name '*.blob' -printf '%f\n' | sort | tail -1 | cut -c3-18)
 			until [ $(cat repo/hints/live* | grep -o $tid | wc -l) = 2 ]; do sleep 1; done`},
 	{name: "promotion", prepare: "kill -KILL $(head -1 repo/zodbrepl.live.lock)",
-		run:    "zodbrepl promote -f standby/Data.fs",
-		result: "has standby; refused watch; refused zodbrepl ship -r repo --target target; zodbrepl verify -r target"},
+		run: "zodbrepl promote -f standby/Data.fs",
+		result: "has standby; refused watch; refused zodbrepl ship -r repo --target target; " +
+			"zodbrepl verify -r target"},
 }
 
 // A guest records its writes to ext4. Each state that a power cut can leave at a flush is then mounted on this host.

@@ -24,7 +24,8 @@ func TestCommitsArriveLive(t *testing.T) {
 	m := newMaster(t, h)
 	m.backup(3, 500)
 	p.Delay(5 * time.Millisecond)
-	backup := start(t, command(h, "backup", "--live", "--increment-every", "1h", "-f", m.data, "-r", m.repo, "--target",
+	backup := start(t, command(h, "backup", "--live", "--increment-every", "1h", "-f", m.data, "-r", m.repo,
+		"--target",
 		s.URLAt(p.Addr)))
 	data := filepath.Join(t.TempDir(), "Data.fs")
 	watch := start(t, command(h, "watch", "--from", s.URLAt(p.Addr), "--data", data, "--interval", "1s"))

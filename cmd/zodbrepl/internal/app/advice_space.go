@@ -95,7 +95,7 @@ func (a Advisor) copiesAt(path string) []string {
 	if a.Recovery != nil {
 		return nil
 	}
-	known := a.Known().Copies()
+	known := a.Known().Addresses()
 	limit := timeout.Limit{Where: timeout.Path(path), After: AdviceLimit}
 	copies, _ := timeout.Get(context.Background(), limit, func() (copies []string, _ error) {
 		full, err := diskspace.At(path)

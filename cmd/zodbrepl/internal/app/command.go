@@ -122,7 +122,7 @@ type Options interface {
 // Common has the options that many commands share. Those for which a command has no flag stay zero.
 type Common struct {
 	Data, Repository, From, Blobs string
-	DryRun                        bool
+	DryRun, PruneTargets          bool
 	Jobs, parallel                int
 	Storage, ConfigPath, NodeName string
 	Key, TimeZone                 string

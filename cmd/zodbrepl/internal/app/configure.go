@@ -241,31 +241,6 @@ func (v *Values) missingSettings() (names []string) {
 	return names
 }
 
-// Resolve returns the options that another command has for the database of c: its defaults, the environment and the
-// configuration. The options of the connection and of the log are those of c.
-func Resolve[O Options](other *Command, c *Common) (o O, err error) {
-	v, err := other.NewValues()
-	if err == nil && c.IsKeyTyped {
-		v.options.Shared().IsKeyTyped, err = true, v.assign("key", c.Key)
-	}
-	if err == nil {
-		err = v.setFromEnvironment()
-	}
-	if err == nil && c.File != nil {
-		var s config.Storage
-		if s, err = c.File.storage(c.Storage); err == nil {
-			err = v.setStorage(c.File, s)
-		}
-	}
-	if err == nil {
-		err = v.finish()
-	}
-	shared := v.options.Shared()
-	shared.placeOptions, shared.OutputOptions = c.placeOptions, c.OutputOptions
-	shared.NodeName = cmp.Or(c.NodeName, shared.NodeName)
-	return v.options.(O), cmp.Or(err, shared.checkShared())
-}
-
 // HasNoFile reports whether an error says that the configuration file is missing, and nobody has named one.
 func (c *Common) HasNoFile(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) && (c.ConfigPath == "" || !c.Given["config"])

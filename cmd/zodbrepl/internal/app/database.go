@@ -35,20 +35,6 @@ func (c *Common) AnyFile() *ConfigFile {
 	return cmp.Or(c.File, &ConfigFile{Path: cmp.Or(c.ConfigPath, os.Getenv("ZODBREPL_CONFIG"), DefaultConfig)})
 }
 
-// WithWhole returns the options from which Resolve takes the settings of DB.Whole, also if paths on the command line
-// have turned the configuration off.
-func (c *Common) WithWhole() *Common {
-	whole := c.DB.Whole()
-	if c.File != nil || whole.Name == "" {
-		return c
-	}
-	configured := *c
-	configured.File = c.AnyFile()
-	configured.Storage = whole.Name
-	configured.DB.Configured = whole
-	return &configured
-}
-
 // targets returns the targets among the options, which may be changed in place.
 func (v *Values) targets() []string {
 	if f := v.set.Lookup("target"); f != nil {
@@ -68,29 +54,39 @@ func (v *Values) setDatabase() (err error) {
 			return err
 		}
 	}
-	file := c.AnyFile()
-	env, _ := EnvironmentDatabase()
-	of := site.Sources{Use: use, IsKeyTyped: c.IsKeyTyped, AreTargetsTyped: c.areTargetsTyped,
+	of := site.Selection{Use: use, IsKeyTyped: c.IsKeyTyped, AreTargetsTyped: c.areTargetsTyped,
 		Options: site.Settings{Name: c.Storage, Data: c.Data, Blobs: c.Blobs, Key: c.Key,
-			Repository: site.Parse(c.Repository), From: site.Parse(c.From), Targets: site.ParseAll(targets)},
-		Environment: site.Of(env), File: file.Databases}
-	_, of.TargetsError = Setting{Name: "targets"}.variable()
-	key, _ := Setting{Name: "key"}.variable() // a command that uses it has refused a wrong one
-	of.EnvironmentKey = cmp.Or(key.Values...)
-	_, minFree := Setting{Name: "min-free"}.InEnvironment()
-	of.EnvMinFree = cmp.Or(minFree...)
+			Repository: site.Parse(c.Repository), From: site.Parse(c.From), Targets: site.ParseAll(targets)}}
 	if c.File != nil {
 		s, _ := c.File.storage(c.Storage) // it was read a moment ago
 		of.Selected = new(site.Of(s))
 	}
-	if c.DB, err = site.Resolve(of); err == nil {
+	if c.DB, err = c.readSite().Resolve(of); err == nil {
 		c.Repository, c.From = c.DB.Repository.String(), c.DB.From.String()
 		copy(targets, site.Texts(c.DB.Targets))
 		if !use.Has(site.Configures) {
 			c.receiveKeys(of.Options.Addresses())
 		}
 	}
+	if v.set.Lookup("prune-targets") != nil {
+		c.DB.PrunesTargets = new(c.PruneTargets)
+	}
 	return err
+}
+
+// readSite returns the site of the environment and the configuration. The file is read when it is needed.
+func (c *Common) readSite() site.Site {
+	file := c.AnyFile()
+	env, _ := EnvironmentDatabase()
+	s := site.Site{Environment: site.Of(env), File: file.Databases, ReadRetention: retentionReader(c.Command, file)}
+	s.Environment.Name = "" // it is in no file
+
+	_, s.TargetsError = Setting{Name: "targets"}.variable()
+	key, _ := Setting{Name: "key"}.variable() // a command that uses it has refused a wrong one
+	s.EnvironmentKey = cmp.Or(key.Values...)
+	_, minFree := Setting{Name: "min-free"}.InEnvironment()
+	s.EnvMinFree = cmp.Or(minFree...)
+	return s
 }
 
 // receiveKeys reads the keys that come through pipes, before a hook can take the input, and before a timeout runs

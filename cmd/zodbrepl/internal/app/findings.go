@@ -37,7 +37,7 @@ func RecordDamage(ctx context.Context, c *Common, log *slog.Logger, err error) (
 	}
 	known := []site.Address{c.DB.From, c.DB.Repository}
 	if !slices.ContainsFunc(known, where.Is) {
-		known = c.DB.OtherCopies(ShortPatience)
+		known = c.DB.Fallbacks(ctx, ShortPatience).Addresses()
 	}
 	place, failed := c.OpenBriefly(ctx, where.Among(known...), nil, log) // with the options of its URL
 	if failed != nil {

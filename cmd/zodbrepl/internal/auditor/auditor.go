@@ -15,7 +15,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/audit"
 	"zodbrepl/incremental/copies/auditstate"
-	"zodbrepl/incremental/copies/placement"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -38,9 +37,8 @@ type Runner struct {
 	Data    string // that is backed up; "": the command only ships, and audits no live blobs
 	IsLive  bool
 	To      transport.Options // with the logger
-	Policy  Policy
-	Patches bool // a target takes patches unless its URL says otherwise
-	Retries bool // see audit.Occasion
+	Patches bool              // a target takes patches unless its URL says otherwise
+	Retries bool              // see audit.Occasion
 
 	// endings has the last outcome of the work on each copy: "" is the repository.
 	endings sync.Map
@@ -153,10 +151,9 @@ func (a *Runner) Heal(ctx context.Context) {
 }
 
 func (a *Runner) open() audit.Site {
-	s := OpenSite(a.DB, a.Repo, a.Targets, a.To)
+	s := OpenSite(a.DB, a.Repo, a.DB.CopiesAt(site.Target, a.Targets...), a.To)
 	s.Blobs = a.Blobs
 	s.MayWrite = true
-	a.Policy.Apply(s, a.DB.Repository, a.Targets)
 	return s
 }
 
@@ -182,7 +179,7 @@ func (a *Runner) Prepare(ctx context.Context) {
 	defer cancel()
 	to := a.To
 	to.Timeout = app.ShortPatience
-	s := OpenSite(a.DB, a.Repo, a.Targets, to)
+	s := OpenSite(a.DB, a.Repo, a.DB.CopiesAt(site.Target, a.Targets...), to)
 	defer s.Close()
 	if s.MayWrite = true; s.CompareEntries(ctx, s.Copies[1:]...) {
 		s.Heal(ctx, s.Copies[0], nil)
@@ -196,19 +193,23 @@ func InBackground(ctx context.Context, turn func(context.Context)) (stop func())
 	return func() { cancel(); wait() }
 }
 
-// OpenSite returns a repository and its targets, in this order. None is connected to before it is needed.
-func OpenSite(db site.Database, repo backend.Dir, targets []site.Address, to transport.Options) audit.Site {
-	s := audit.Site{Repository: repo, Log: to.Log, Copies: []audit.Copy{{Place: repo, Dir: string(repo), IsOwn: true}}}
-	s.Reserve = db.Reserve()
-	for _, where := range targets {
-		s.Copies = append(s.Copies, openCopy(where, to))
+// OpenSite returns the repository of a database and some targets, in this order. None is connected to, and no policy
+// is read, before it is needed.
+func OpenSite(db site.Database, repo backend.Dir, targets site.Copies, to transport.Options) audit.Site {
+	own := audit.Copy{Place: repo, Dir: string(repo), IsOwn: true}
+	own.Policies = sync.OnceValue(db.CopyAt(site.Own, db.Repository.AsPath()).Policies)
+	s := audit.Site{Repository: repo, Log: to.Log, Copies: []audit.Copy{own}, Reserve: db.Reserve()}
+	for _, target := range targets {
+		c := openCopy(target.Address, to)
+		c.Policies = sync.OnceValue(target.Policies)
+		s.Copies = append(s.Copies, c)
 	}
+
 	s.Others = &audit.Others{Open: func() (copies []audit.Copy) {
-		ctx := context.Background()
-		others, areRemembered := db.OtherTargets(ctx, repo, targets)
-		for _, where := range others {
-			c := openCopy(where, to)
-			c.IsRemembered = areRemembered
+		others, _ := db.Owner().Copies(context.Background(), site.Target|site.Remembered) // check reports the error
+		for _, other := range others.Besides(targets.Addresses()...) {
+			c := openCopy(other.Address, to)
+			c.IsRemembered = other.Kind == site.Remembered
 			if c.Place != nil {
 				copies = append(copies, c)
 			}
@@ -225,17 +226,4 @@ func openCopy(where site.Address, to transport.Options) audit.Copy {
 		c.Place, _ = transport.Open(where.WithoutKey().String(), to) // the commands have checked its name
 	}
 	return c
-}
-
-// Policy returns the retention of the repository or a target. A nil Policy knows none.
-type Policy func(where site.Address, isTarget bool) placement.Policies
-
-// Apply gives the first copies of OpenSite their retention, which is resolved only when it is needed.
-func (p Policy) Apply(s audit.Site, repo site.Address, targets []site.Address) {
-	if p == nil {
-		return
-	}
-	for i, where := range append([]site.Address{repo.AsPath()}, targets...) {
-		s.Copies[i].Policies = sync.OnceValue(func() placement.Policies { return p(where, i > 0) })
-	}
 }

@@ -33,7 +33,7 @@ func WithMoment(ctx context.Context, c *app.Common, at string, out *ui.Console,
 // WithValue is WithMoment for a value that is already parsed.
 func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Console,
 	do func(source backend.Place, at catalog.Moment) error) error {
-	s, err := newSearch(c, out.Logger())
+	s, err := newSearch(ctx, c, out.Logger())
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (s *search) newest(ctx context.Context, do reader) (failure error) {
 
 // CopyAhead returns another copy whose log continues after the log of the repository own, or nil.
 func CopyAhead(ctx context.Context, c *app.Common, own backend.Place, log *slog.Logger) *OtherCopy {
-	return searchBeside(c, own, log).ahead(ctx)
+	return searchBeside(ctx, c, own, log).ahead(ctx)
 }
 
 // ahead returns another copy whose log goes on after that of the repository, or nil. That takes a few reads of each

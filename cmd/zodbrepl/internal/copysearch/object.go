@@ -16,7 +16,7 @@ import (
 // the copy that it has got.
 func WithNewest(ctx context.Context, c *app.Common, log *slog.Logger,
 	run func(backend.Place, catalog.Moment) error) error {
-	s, err := newSearch(c, log)
+	s, err := newSearch(ctx, c, log)
 	if err == nil {
 		defer s.own.Close()
 		s.do = run
@@ -41,7 +41,7 @@ func WithOwn(ctx context.Context, c *app.Common, log *slog.Logger,
 	}
 	defer own.Close()
 
-	s := searchBeside(c, own, log)
+	s := searchBeside(ctx, c, own, log)
 	s.do = run
 	return s.read(ctx, own, catalog.Moment{})
 }

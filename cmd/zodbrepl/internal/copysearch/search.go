@@ -29,14 +29,14 @@ type search struct {
 }
 
 // newSearch opens the repository of the command, which the caller closes.
-func newSearch(c *app.Common, log *slog.Logger) (s *search, err error) {
+func newSearch(ctx context.Context, c *app.Common, log *slog.Logger) (s *search, err error) {
 	own, err := c.OpenUnsealed(c.Repository, log)
-	return searchBeside(c, own, log), err
+	return searchBeside(ctx, c, own, log), err
 }
 
-func searchBeside(c *app.Common, own backend.Place, log *slog.Logger) *search {
+func searchBeside(ctx context.Context, c *app.Common, own backend.Place, log *slog.Logger) *search {
 	s := &search{Common: c, own: own, log: log}
-	for _, where := range c.DB.OtherCopies(app.ShortPatience) {
+	for _, where := range c.DB.Fallbacks(ctx, app.ShortPatience).Addresses() {
 		s.copies = append(s.copies, &OtherCopy{where: where})
 	}
 	return s

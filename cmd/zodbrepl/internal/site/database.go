@@ -1,28 +1,14 @@
-// Package site answers what a database consists of for one run of a command: its Data.fs, its role, its copies and
-// their keys.
-//
-// A command declares its Use. Resolve takes the options, the environment and the configuration, and returns the
-// Database. From then on the key is in each Address to which it applies, so no command can forget it:
-//
-//	db, err := site.Resolve(site.Sources{Use: site.Ships, Options: options, ...})
-//	for _, target := range db.Targets {
-//		place, err := transport.Open(target.String(), connect)
-//	}
-//
-// The role is read whenever it is needed, because a service outlives a failover. Nothing here opens a copy.
 package site
 
 import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
@@ -84,20 +70,14 @@ func (s Settings) Examined() (Address, error) {
 	return s.Repository, err
 }
 
-// Sources are all that a Database is resolved from.
-type Sources struct {
+// Selection is what a command line says about its database.
+type Selection struct {
 	Use     Use
 	Options Settings // of the command, from the command line, the environment and the selected database
 	// IsKeyTyped: the key is from the command line, and replaces the key in a URL. Targets from there keep theirs.
 	IsKeyTyped, AreTargetsTyped bool
-
-	Selected       *Settings // the database of the file; nil: there is no file, or the command line has turned it off
-	Environment    Settings
-	EnvironmentKey string // also if the environment has no database
-	EnvMinFree     string // min-free in the environment
-	TargetsError   error  // why the targets in the environment are not known
-	// File returns the databases of the file, also if it is turned off. It is called only if they matter.
-	File func() ([]Settings, error)
+	// Selected is the database of the file; nil: there is no file, or the command line has turned it off.
+	Selected *Settings
 }
 
 // Database is the database of a run. Its Settings are the options of the command, with their keys.
@@ -106,14 +86,17 @@ type Database struct {
 	// Configured is the selected database. Without one it is that of the environment, unless the options name another
 	// Data.fs or repository.
 	Configured Settings
+	// PrunesTargets replaces the setting prune-targets, for a command that has that option.
+	PrunesTargets *bool
 
-	of Sources
+	Site Site
+	of   Selection
 }
 
 // Resolve returns the database. The error says that a target might get plain text that is meant to be encrypted.
-func Resolve(of Sources) (d Database, err error) {
-	d = Database{Settings: of.Options, of: of}
-	if env := of.Environment; of.Selected != nil {
+func (s Site) Resolve(of Selection) (d Database, err error) {
+	d = Database{Settings: of.Options, Site: s, of: of}
+	if env := s.Environment; of.Selected != nil {
 		d.Configured = *of.Selected
 	} else if (d.Data == "" || IsSamePath(d.Data, env.Data)) && (d.Repository.Name == "" || env.Has(d.Repository)) {
 		d.Configured = env
@@ -143,28 +126,58 @@ func Resolve(of Sources) (d Database, err error) {
 	return d, nil
 }
 
-// Whole returns the configured database of the command's repository, if any, with the keys of its targets. A path
-// turns the configuration off, but a repair and a prune need every copy: only a target may have the old chains.
-func (d Database) Whole() (whole Settings) {
-	if d.of.Selected != nil {
-		whole = d.Configured
-		whole.Targets, _ = d.Shipped() // backup and check report the error
-		return whole
+// For returns the database as the settings alone give it to a command with another use.
+func (d Database) For(use Use) (Database, error) {
+	options := d.configuredOptions()
+	if !use.Has(Ships) {
+		options.Targets = nil
 	}
-	all, _ := d.all() // a command with paths needs no configuration
-	if i := slices.IndexFunc(all, func(s Settings) bool { return s.Has(d.Repository) && s.Targets != nil }); i >= 0 {
-		whole = all[i]
-		whole.Targets = convert(whole.Targets, func(a Address) Address { return all[i].keyed(a, all[i].Key) })
+	if !use.Has(Follows) {
+		options.Data, options.From = "", Address{}
 	}
-	return whole
+	other, err := d.resolveAgain(use, options)
+	other.PrunesTargets = d.PrunesTargets
+	if use.Has(Ships) {
+		err = cmp.Or(d.Site.TargetsError, err)
+	}
+	return other, err
 }
 
-// repaired is Whole for a repair whose path has turned the configuration off.
-func (d Database) repaired() (none Settings) {
-	if d.of.Selected != nil || !d.of.Use.Has(Repairs) {
-		return none
+// configuredOptions returns the paths of the environment, or else of the selected database, and the command's key.
+func (d Database) configuredOptions() Settings {
+	env, file := d.Site.Environment, *cmp.Or(d.of.Selected, &Settings{})
+	options := Settings{Name: d.Name, Key: d.Key, Data: cmp.Or(env.Data, file.Data), From: cmp.Or(env.From, file.From),
+		Repository: cmp.Or(env.Repository, file.Repository), Targets: env.Targets}
+	if env.Targets == nil {
+		options.Targets = file.Targets
 	}
-	return d.Whole()
+	return options
+}
+
+// resolveAgain resolves other options with the same selected database, and the same key.
+func (d Database) resolveAgain(use Use, options Settings) (Database, error) {
+	return d.Site.Resolve(Selection{Use: use, Options: options, IsKeyTyped: d.of.IsKeyTyped, Selected: d.of.Selected})
+}
+
+// Owner returns the database with the configuration turned on again, if paths on the command line have turned it off:
+// its Configured is the database that has the command's repository and any targets, or else empty. A repair, a prune
+// and an audit need every copy.
+func (d Database) Owner() Database {
+	if d.of.Selected != nil {
+		return d
+	}
+
+	owner := Database{Settings: d.Settings, PrunesTargets: d.PrunesTargets, Site: d.Site}
+	all, _ := d.Site.Databases() // a command with paths needs no configuration
+	if i := slices.IndexFunc(all, func(s Settings) bool { return s.Has(d.Repository) && s.Targets != nil }); i >= 0 {
+		owner.Configured = all[i]
+	}
+	owner.of.Selected = new(owner.Configured)
+	// The key of the command line and the targets of the environment may be those of another database.
+	owner.Key = ""
+	owner.Site.Environment.Targets = nil
+	owner.Site.TargetsError = nil
+	return owner
 }
 
 // state returns the zero State if there is no Data.fs.
@@ -193,68 +206,13 @@ func (d Database) Current() (Address, error) {
 	return d.Repository, err
 }
 
-// Shipped returns the targets of the database, as ship has them without a command line.
-func (d Database) Shipped() ([]Address, error) {
-	of, env := d.of, d.of.Environment
-	var file Settings
-	if of.Selected != nil {
-		file = *of.Selected
-	}
-	of.Use, of.AreTargetsTyped = Ships|of.Use&Decrypts, false
-	of.Options = Settings{Key: d.Key, Repository: cmp.Or(env.Repository, file.Repository), Targets: env.Targets}
-	if env.Targets == nil {
-		of.Options.Targets = file.Targets
-	}
-	ship, err := Resolve(of)
-	return ship.Targets, cmp.Or(of.TargetsError, err)
-}
-
-// ShippedFrom returns the targets to which this host has shipped a repository.
-func ShippedFrom(ctx context.Context, repo backend.Dir) []Address {
-	return ParseAll(hints.Targets(ctx, repo))
-}
-
-// OtherTargets returns the targets of a repository besides some: those of the database, or if it has none, those to
-// which this host has shipped.
-func (d Database) OtherTargets(ctx context.Context, repo backend.Dir, besides []Address) (others []Address,
-	areRemembered bool) {
-	if others = slices.Clone(d.Whole().Targets); len(others) == 0 {
-		others, areRemembered = ShippedFrom(ctx, repo), true
-	}
-	return slices.DeleteFunc(others, func(a Address) bool { return slices.ContainsFunc(besides, a.LeadsTo) }),
-		areRemembered
-}
-
-// OtherCopies returns the copies besides the repository of the command: the own repository, the targets, and the
-// repository that this node follows or has followed. Without a configuration, the targets are those that this host
-// has shipped to, if the repository responds within the limit.
-func (d Database) OtherCopies(limit time.Duration) (copies []Address) {
-	all := append(slices.Clone(d.Targets), d.AsSource(d.Configured.Repository))
-	if targets, err := d.Shipped(); err == nil && len(targets) > 0 {
-		all = append(all, targets...)
-	} else if dir := backend.Dir(d.Repository.Local()); d.of.Selected == nil && dir != "" {
-		shipped, _ := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: limit},
-			func() ([]Address, error) { return ShippedFrom(context.Background(), dir), nil }, nil)
-		all = append(all, shipped...)
-	}
-	whole := d.repaired()
-	all = append(append(all, whole.Repository), whole.Targets...)
-	st, _ := Settings{Data: cmp.Or(d.Data, d.Configured.Data)}.state() // its disk may be the one that was lost
-	for _, a := range append(all, d.From, d.AsSource(d.Configured.From), Parse(st.Source)) {
-		if a.Name != "" && !a.Is(d.Repository) && !slices.ContainsFunc(copies, a.Is) {
-			copies = append(copies, d.rekeyed(a))
-		}
-	}
-	return copies
-}
-
 // RefuseTarget returns an error if the repository into which the command backs up is a target of its Data.fs. Where
 // this host has backed up before, only the note of a shipment counts, so the usual run reads no configuration for it.
 func (d Database) RefuseTarget(ctx context.Context) error {
 	dir := backend.Dir(d.Repository.Local())
 	var all []Settings
 	if _, backsUp := hints.Backups.LastSuccess(dir); !backsUp {
-		all, _ = d.all() // a command with paths needs no configuration
+		all, _ = d.Site.Databases() // a command with paths needs no configuration
 		all = append(all, Settings{Data: d.Data, Targets: d.Targets})
 	}
 	var source backend.Dir
@@ -273,13 +231,4 @@ func (d Database) RefuseTarget(ctx context.Context) error {
 		}
 	}
 	return transport.RefuseTarget(ctx, dir, d.Data, source)
-}
-
-// all returns the databases of the environment and of the file, also if the command line has turned that off.
-func (d Database) all() ([]Settings, error) {
-	if d.of.File == nil {
-		return nil, nil
-	}
-	file, err := d.of.File()
-	return append([]Settings{d.of.Environment}, file...), err
 }

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"slices"
 
-	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 )
 
@@ -42,10 +41,13 @@ func (s Settings) hasKeyInURL() bool {
 // keyFor returns the key for an address whose URL has none. A recovery.key that was typed for a site with plain and
 // encrypted targets is meant for the latter.
 func (d Database) keyFor(s Settings, a Address) string {
-	if whole := d.repaired(); whole.Targets != nil {
-		s = whole
+	if d.of.Use.Has(Repairs) && d.of.Selected == nil {
+		if owner := d.Owner(); owner.Configured.Targets != nil {
+			s = owner.Configured
+			s.Targets, _ = owner.configuredTargets() // it resolves without an error, as its database is selected
+		}
 	}
-	isMixed := s.hasKeyInURL() && !IsKey(cmp.Or(d.of.EnvironmentKey, s.Key))
+	isMixed := s.hasKeyInURL() && !IsKey(cmp.Or(d.Site.EnvironmentKey, s.Key))
 	if d.of.Use.Has(Decrypts) && d.of.IsKeyTyped && isMixed && s.names(a) && s.keyed(a, "").Key == "" {
 		return ""
 	}
@@ -63,11 +65,8 @@ func (d Database) rekeyed(a Address) Address {
 
 // EncryptedTargets returns the targets to which a key of the command line applies, with that key.
 func (d Database) EncryptedTargets(ctx context.Context) (encrypted []Address) {
-	targets := d.Whole().Targets
-	if dir := backend.Dir(d.Repository.Local()); len(targets) == 0 && dir != "" {
-		targets = ShippedFrom(ctx, dir)
-	}
-	for _, a := range targets {
+	targets, _ := d.Owner().Copies(ctx, Target|Remembered) // backup and check report the error
+	for _, a := range targets.Addresses() {
 		if a.Key != "" {
 			encrypted = append(encrypted, d.rekeyed(a))
 		}
@@ -77,7 +76,7 @@ func (d Database) EncryptedTargets(ctx context.Context) (encrypted []Address) {
 
 // IsPlainBesideEncrypted reports whether the configuration has a key for another database, and none for this one.
 func (d Database) IsPlainBesideEncrypted() bool {
-	all, _ := d.all() // what cannot be read has no key
+	all, _ := d.Site.Databases() // what cannot be read has no key
 	return !d.Configured.hasKey() && slices.ContainsFunc(all, Settings.hasKey)
 }
 
@@ -87,7 +86,7 @@ func (s Settings) hasKey() bool { return IsKey(s.Key) || s.hasKeyInURL() }
 // then meant for reading, and the target is written as the backups write it.
 func (d Database) AsConfigured(a Address) Address {
 	s, bare := d.Configured, a.WithoutKey()
-	key := cmp.Or(d.of.EnvironmentKey, s.Key)
+	key := cmp.Or(d.Site.EnvironmentKey, s.Key)
 	isTyped := d.of.IsKeyTyped && IsKey(d.Key) && a.Key == bare.WithKey(d.Key).Key
 	if !isTyped || a.IsSealed() || !s.names(a) || !IsKey(key) && !s.hasKeyInURL() {
 		return a
@@ -109,7 +108,7 @@ func (d Database) AsSource(a Address) Address {
 	}
 	// A path on the command line gets the key that the configuration has for it. Without a key, a plain forgery in
 	// place of an encrypted target would be read.
-	all, _ := d.all()
+	all, _ := d.Site.Databases()
 	for _, s := range all {
 		if s.names(a) && s.keyed(a, s.Key) != a && !d.isOwn(a) {
 			return s.keyed(a, s.Key)
@@ -124,7 +123,7 @@ func (d Database) isOwn(a Address) bool {
 	if a.Local() == "" {
 		return false
 	}
-	all, _ := d.all() // without them the key applies, and a plain repository refuses it
+	all, _ := d.Site.Databases() // without them the key applies, and a plain repository refuses it
 	return slices.ContainsFunc(all, func(s Settings) bool {
 		return (s.Data != "" || len(s.Targets) > 0) && isSameDirectory(s.Repository.Local(), a.Local())
 	})
@@ -171,7 +170,7 @@ func (d Database) IsPlainByChoice(target Address) bool {
 	if target.DecidesKey() || d.Key == NoKey {
 		return true
 	}
-	all, _ := d.all() // what cannot be read has chosen nothing
+	all, _ := d.Site.Databases() // what cannot be read has chosen nothing
 	return slices.ContainsFunc(all, func(s Settings) bool {
 		known := s.deciding(target)
 		return known.DecidesKey() && known.Key == "" || s.Key == NoKey && (s.names(target) || s.names(d.Repository))
@@ -184,7 +183,7 @@ func (d Database) shippedTo(target Address) (found Settings, err error) {
 	if d.of.Selected != nil {
 		return d.Configured, nil
 	}
-	all, err := d.all()
+	all, err := d.Site.Databases()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && d.Key == "" {
 		return found, unknownKey(err)
 	}

@@ -35,7 +35,7 @@ type Known struct {
 func (d Database) Implied() Settings {
 	s := d.Configured
 	s.Repository, s.From = d.AsSource(s.Repository), d.AsSource(s.From)
-	s.Targets, _ = d.Shipped() // the suggested command reports the error
+	s.Targets, _ = d.configuredTargets() // the suggested command reports the error
 	return s
 }
 
@@ -62,11 +62,11 @@ func (d Database) search(k Known) Known {
 	if d.of.Selected != nil {
 		k.add(d.Implied())
 	} else {
-		all, _ := d.all() // a command with paths needs no configuration
+		all, _ := d.Site.Databases() // a command with paths needs no configuration
 		if i := slices.IndexFunc(all, func(s Settings) bool {
 			return IsSamePath(s.Data, k.Data) || k.Data == "" && s.Has(k.Read)
 		}); i >= 0 {
-			if k.Data == "" && d.of.Environment.NodeName == "" { // the name goes with the path
+			if k.Data == "" && d.Site.Environment.NodeName == "" { // the name goes with the path
 				k.NodeName = all[i].NodeName
 			}
 			// Its targets are left out: a run with paths is meant not to ship to them.
@@ -80,7 +80,7 @@ func (d Database) search(k Known) Known {
 		if k.add(s); s.Targets != nil {
 			k.Shipper, k.ShippedTo = a, s.Targets
 		} else {
-			k.Shipper, k.ShippedTo = shipperOf(a)
+			k.Shipper, k.ShippedTo = d.shipperOf(a)
 		}
 	}
 	st, _ := k.state() // the suggested command reports the error
@@ -103,7 +103,7 @@ func (d Database) search(k Known) Known {
 // remembered returns what the hints of a repository say about this host's backups and shipments. data may be "".
 func (d Database) remembered(a Address, data string) (s, former Settings) {
 	ctx, dir := context.Background(), backend.Dir(a.Local())
-	s.Targets = convert(ParseAll(hints.Targets(ctx, dir)), d.rekeyed)
+	s.Targets = d.shippedFrom(ctx, a)
 	if _, backsUp := hints.Backups.LastSuccess(dir); !backsUp {
 		return s, former
 	}
@@ -129,16 +129,21 @@ func (d Database) remembered(a Address, data string) (s, former Settings) {
 
 // shipperOf returns the repository from which this host ships to a directory, and all its targets. The repository
 // must confirm the note in the directory, which others may write.
-func shipperOf(target Address) (Address, []Address) {
+func (d Database) shipperOf(target Address) (Address, []Address) {
 	ctx := context.Background()
 	note, _ := hints.ReadSource(ctx, backend.Dir(target.Local()))
 	repo := Parse(note.Repository)
-	if repo.Local() != "" {
-		if all := ParseAll(hints.Targets(ctx, backend.Dir(repo.Local()))); slices.ContainsFunc(all, target.Is) {
-			return repo, all
-		}
+	if all := d.shippedFrom(ctx, repo); slices.ContainsFunc(all, target.Is) {
+		return repo, all
 	}
 	return Address{}, nil
+}
+
+// shippedFrom returns the remembered targets of any repository.
+func (d Database) shippedFrom(ctx context.Context, repository Address) []Address {
+	d.Repository = repository
+	remembered, _ := d.Copies(ctx, Remembered)
+	return remembered.Addresses()
 }
 
 // add takes what is not known yet from other settings.
@@ -169,12 +174,13 @@ func (k Known) For(use Use) Settings {
 	return s
 }
 
-// Copies returns all repositories of the database, the own one first. That of a standby is empty until a failover.
-func (k Known) Copies() []Address {
+// Addresses returns those that a suggested command may name, the own repository first. That of a standby is left out
+// while it is empty.
+func (k Known) Addresses() []Address {
 	if k.isUnused {
 		k.Repository = Address{}
 	}
-	return append(k.Addresses(), k.Read, k.Shipper)
+	return append(k.Settings.Addresses(), k.Read, k.Shipper)
 }
 
 // Values returns the paths or URLs of a setting. Those of data and blobs have only their text.

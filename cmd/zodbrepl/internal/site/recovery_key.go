@@ -17,7 +17,7 @@ import (
 // SpareRecoveryKey returns the path of a recovery.key that lies beside the writer.key of a configured target, and that
 // target. It returns "" if there is none, or if a database of this host uses it.
 func (d Database) SpareRecoveryKey() (path string, target Address) {
-	all, err := d.all()
+	all, err := d.Site.Databases()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // any database may use it
 		return "", Address{}
 	}

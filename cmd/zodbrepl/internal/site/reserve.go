@@ -13,7 +13,7 @@ import (
 func (d Database) Reserve() reserve.Site {
 	configured := d.Configured
 	if d.of.Selected == nil {
-		all, _ := d.all() // a command with paths needs no configuration
+		all, _ := d.Site.Databases() // a command with paths needs no configuration
 		isIt := func(s Settings) bool { return s.Has(d.Repository) || IsSamePath(s.Data, d.Data) }
 		if i := slices.IndexFunc(all, isIt); i >= 0 {
 			configured = all[i]
@@ -21,7 +21,7 @@ func (d Database) Reserve() reserve.Site {
 	}
 
 	site := reserve.Site{Data: cmp.Or(d.Data, configured.Data), Blobs: cmp.Or(d.Blobs, configured.Blobs)}
-	if bytes, err := units.ParseBytes(cmp.Or(d.of.EnvMinFree, configured.MinFree, "unset")); err == nil {
+	if bytes, err := units.ParseBytes(cmp.Or(d.Site.EnvMinFree, configured.MinFree, "unset")); err == nil {
 		site.MinFree = &bytes
 	}
 	for _, a := range slices.Concat(d.Addresses(), configured.Addresses()) {

@@ -1,0 +1,38 @@
+// Package site answers what a site consists of for one run of a command: its databases, and for each the Data.fs, the
+// role, and the copies with their keys and policies.
+//
+// A command declares its Use. [Site.Resolve] takes its options, and returns the [Database]. From then on the key is in
+// each Address to which it applies, so no command can forget it. [Database.Copies] is the one list of copies:
+//
+//	db, err := s.Resolve(site.Selection{Use: site.Ships, Options: options})
+//	targets, err := db.Copies(ctx, site.Target|site.Remembered)
+//	opened := targets.Open(site.With(connect))
+//	defer opened.Close()
+//
+// The role and the policies are read whenever they are needed, because a service outlives a failover, and a change of
+// the retention.
+package site
+
+// Site is what the environment and the configuration of this host say about a site. The zero value has no database.
+type Site struct {
+	Environment    Settings // the database that the environment describes, if any
+	EnvironmentKey string   // also if the environment has no database
+	EnvMinFree     string   // min-free in the environment
+	TargetsError   error    // why the targets in the environment are not known
+
+	// File returns the databases of the configuration, also if paths on the command line have turned it off. It is
+	// called only if they matter.
+	File func() ([]Settings, error)
+	// ReadRetention returns the settings of the environment, and then of the named database of the configuration.
+	// The name "" stands for the environment alone.
+	ReadRetention func(database string) (Retention, error)
+}
+
+// Databases returns those of the environment and of the configuration.
+func (s Site) Databases() ([]Settings, error) {
+	if s.File == nil {
+		return nil, nil
+	}
+	file, err := s.File()
+	return append([]Settings{s.Environment}, file...), err
+}
