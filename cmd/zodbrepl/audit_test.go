@@ -251,7 +251,7 @@ func TestAnIdleWatchAuditsItsBlobsAndTheMasterShowsIt(t *testing.T) {
 	s.run(0, "watch --once")
 	s.later(24 * time.Hour)
 	require.Empty(t, s.run(0, "watch --once")+s.run(0, "verify")+s.run(0, "watch --once"))
-	require.Regexp(t, `b/Data.fs: has everything\n +verified since .*\n +found complete`, s.run(0, status))
+	require.Regexp(t, `b/Data.fs: is up to date\n +verified since .*\n +found complete`, s.run(0, status))
 
 	s.dir = s.blobs
 	require.NoError(t, os.Remove(s.stored(`\.blob$`)[0]))

@@ -73,7 +73,7 @@ func printUsage(w io.Writer, t *ui.Table, u diskusage.Result) {
 	if u.Since != 0 {
 		plain.Fprintf(w, "written since %s:\n", ui.LocalTime(u.Since.Time().Add(time.Microsecond)))
 	}
-	users := render.NewUsers(u.Logins, t.IsTerminal)
+	users := render.NewUsers(u.Logins)
 	t.IsRight, t.KeepsLast = []int{0, 1, 2, 3}, true
 	t.Add("SIZE", "# CURRENT", "= OLD", ". GARBAGE", "", strings.ToUpper(u.By))
 	row := func(s diskusage.Space, name string) {

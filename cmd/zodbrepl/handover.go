@@ -162,7 +162,8 @@ func runHandover(ctx context.Context, o *handoverOptions, out *ui.Console) (any,
 		return nil, err
 	}
 	return res, out.Report(res, func(w io.Writer) {
-		if o.print(w, res); res.State == handover.Possible && ui.IsTerminal(out.Stdout) {
+		o.print(w, res)
+		if res.State == handover.Possible {
 			ui.PrintNext(w, "", "check that watch is still running on "+res.Successor+": a dry run cannot see that")
 		}
 	})

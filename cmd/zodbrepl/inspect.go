@@ -118,8 +118,8 @@ func runInspect(ctx context.Context, o *inspectOptions, out *ui.Console) error {
 	} else {
 		err = in.Forwards(ctx)
 	}
-	if err == nil && in.Shown == 0 && !o.JSON && ui.IsTerminal(out.Stdout) { // no line for a script to count
-		fmt.Fprintln(in.Out, "no transaction matches")
+	if err == nil && in.Shown == 0 && !o.JSON {
+		fmt.Fprintln(out.Stderr, "no transaction matches") // each line of the result is a transaction
 	}
 	return unreadable(o.Arguments[0], errors.Join(err, in.Out.Flush()))
 }

@@ -120,7 +120,7 @@ func runList(ctx context.Context, o *listOptions, out *ui.Console) error {
 	}
 	err = cmp.Or(render.PrintListing(style, out.ResultWriter(), listing, &text, &increments), listing.Later())
 	switch {
-	case err != nil || !ui.IsTerminal(out.Stdout):
+	case err != nil:
 	case len(listing.Problems) > 0:
 		verify := o.Advisor().Complete(fault.Run("verify", "-r", source))
 		ui.PrintNext(out.ResultWriter(), "", fault.Stepf("to see how to repair that: %s", verify).String())

@@ -29,7 +29,7 @@ func (p *rowPrinter) print(a *browse.Answer, rows func(io.Writer, render.Users))
 	}
 
 	var text bytes.Buffer
-	users := render.NewUsers(a.Logins, ui.IsTerminal(p.out.Stdout))
+	users := render.NewUsers(a.Logins)
 	if !p.hasBegun {
 		render.PrintMoment(&text, a, users)
 	}
@@ -49,7 +49,7 @@ func (p *rowPrinter) end(result any, a *browse.Answer, summary string) error {
 
 	err := p.print(a, func(w io.Writer, users render.Users) {
 		plain.Fprintf(w, "%s\n", summary)
-		render.PrintCaveats(w, a, users)
+		render.PrintCaveats(w, a)
 	})
 	return cmp.Or(err, a.Err())
 }

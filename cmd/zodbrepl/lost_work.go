@@ -113,7 +113,6 @@ func (l lostWork) print(w io.Writer, limit int) {
 	if l.Items != nil || !l.IsPartial {
 		l.printItems(w, limit)
 	}
-	render.NewUsers(l.Logins, false).PrintNotes(w)
 	if l.IsPartial {
 		plain.Fprintf(w, "not all changed items could be named: %s\n", l.Problems[len(l.Problems)-1])
 	}
@@ -129,7 +128,7 @@ func (l lostWork) printItems(w io.Writer, limit int) {
 	}
 	plain.Fprintf(w, "%s transactions changed %s (not counting comments, portlets and most settings)\n", which,
 		fault.Count(len(items), "item"))
-	printChangedItems(w, items[:min(len(items), limit)], render.NewUsers(l.Logins, false))
+	printChangedItems(w, items[:min(len(items), limit)], render.NewUsers(l.Logins))
 	if more := len(items) - limit; more > 0 {
 		plain.Fprintf(w, "and %s\n", fault.Count(more, "more item"))
 	}

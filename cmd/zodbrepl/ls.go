@@ -78,7 +78,7 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	progress := o.NewProgress(out)
 	items := &itemPrinter{out: out, document: ui.ListDocument[browse.Item]{W: out.Stdout, Key: "items"}}
 	err := o.look(ctx, progress, false, func(r browse.Request) (err error) {
-		r.HasToolsLast = ui.IsTerminal(out.Stdout) && !out.JSON
+		r.HasToolsLast = !out.JSON
 		l.Listing, l.Lost, err = period.ListWithLost(ctx, r, func(a *browse.Answer, some []browse.Item) error {
 			progress.End()
 			return items.print(a, some)
@@ -108,7 +108,7 @@ func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
 		return p.document.Add(items)
 	}
 	t := p.out.NewTable()
-	users := render.NewUsers(a.Logins, t.IsTerminal)
+	users := render.NewUsers(a.Logins)
 	if t.IsRight = []int{2}; isFirst {
 		render.PrintMoment(t.W, a, users)
 		t.Add("NAME", "TYPE", "SIZE", "CHANGED", "BY", "TITLE")
@@ -136,7 +136,7 @@ func (p *itemPrinter) end(l lsDocument) error {
 			fmt.Fprintln(w)
 			lostWork{Work: l.Lost}.print(w, len(l.Lost.Items))
 		}
-		render.PrintCaveats(w, &l.Answer, render.NewUsers(l.Logins, ui.IsTerminal(p.out.Stdout)))
+		render.PrintCaveats(w, &l.Answer)
 	})
 }
 

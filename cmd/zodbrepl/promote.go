@@ -139,11 +139,15 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 	if o.DryRun {
 		known = "this host has a known fault"
 	}
-	rescue, isForPerson := "", ui.IsTerminal(out.Stdout) && !out.JSON && render.IsUnusualPromotion(res)
+	var rescue string
+	isUnusual := !out.JSON && render.IsUnusualPromotion(res)
 	for _, f := range finding.Open(ctx, p.Data, nil).All() {
-		if f.Kind == finding.AbandonedTransactions && isForPerson && res.Unapplied > 0 { // the report counts them
+		isInReport := f.Kind == finding.AbandonedTransactions && isUnusual && res.Unapplied > 0
+		if isInReport {
 			rescue = fault.Next(f.Err())
-		} else if !f.Kind.IsWarning() {
+		}
+		// Without a terminal nobody may read the report, and the warning becomes a notification.
+		if !f.Kind.IsWarning() && !(isInReport && ui.IsTerminal(out.Stderr)) {
 			p.Log.Warn(known, "err", f.Err(), "next", fault.Next(f.Err()))
 		}
 	}
@@ -152,7 +156,7 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 			printPromotionPlan(w, res)
 			return
 		}
-		if isForPerson {
+		if isUnusual {
 			render.PrintUnusualPromotion(w, res, startBackups(&o.Common), rescue)
 			return
 		}
@@ -211,10 +215,6 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 			r.Replaced, r.Newest.Increment, ui.TimeText(r.Newest.Created), units.Seconds(r.Newest.Age))
 	case r.Replaced != "":
 		plain.Fprintf(w, "the old master, %s: no backup is known since it was promoted\n", r.Replaced)
-		if !r.Handover && !r.Already {
-			plain.Fprintf(w, "warning: %s was promoted before this host, and may still accept commits; stop its ZEO "+
-				"server now, and run zodbrepl rejoin there\n", r.Replaced)
-		}
 	}
 	render.PrintBlobCheck(w, r)
 	if r.Handover {
@@ -235,12 +235,7 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 	plain.Fprintf(w, "clients: a ZEO client that has seen a transaction after %s refuses to connect, or keeps "+
 		"showing the lost data; before they connect to this host, stop the clients of the old master and remove "+
 		"their caches (*.zec); zeo.log of the old master lists its clients\n", r.LastTID)
-	if c := r.Clients; c != nil && len(c.Connected) > 0 {
-		plain.Fprintf(w, "  connected to this standby until %s:\n", ui.TimeText(c.Updated))
-		for _, line := range render.ClientLines(*c) {
-			plain.Fprintf(w, "    %s\n", line)
-		}
-	}
+	render.PrintFormerClients(w, r)
 }
 
 // shownTIDs is the number of tids of an increment that are printed. The JSON and the state have all of them.

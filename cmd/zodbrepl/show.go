@@ -88,7 +88,7 @@ func reportObject(out *ui.Console, document any, o browse.Object, details func(*
 	return render.ReportAnswer(out, document, &o.Answer, func(w io.Writer, t *ui.Table) {
 		if o.Item.LastChange != nil {
 			printItem(w, o.Item)
-			printLastChange(w, o.Item, render.NewUsers(o.Logins, t.IsTerminal))
+			printLastChange(w, o.Item, render.NewUsers(o.Logins))
 			fmt.Fprintln(w)
 		}
 		t.KeepsLast = true

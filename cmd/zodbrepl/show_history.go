@@ -42,7 +42,7 @@ func showHistory(ctx context.Context, o *showOptions, out *ui.Console) error {
 	if options.Each == nil {
 		return reportObject(out, res, res.Object, func(t *ui.Table, o browse.Object) {
 			addRevisionTitles(t)
-			addRevisions(t, res.Revisions, render.NewUsers(o.Logins, t.IsTerminal))
+			addRevisions(t, res.Revisions, render.NewUsers(o.Logins))
 		})
 	}
 	return cmp.Or(p.end(res), res.Err())
@@ -90,7 +90,7 @@ func (p *historyPrinter) print(o *itemhistory.Result, revisions []itemhistory.Re
 		return p.document.Add(revisions)
 	}
 
-	users := render.NewUsers(o.Logins, p.table.IsTerminal)
+	users := render.NewUsers(o.Logins)
 	if !p.hasHead {
 		p.printHead(p.table.W, o, users)
 	}
@@ -129,14 +129,14 @@ func (p *historyPrinter) end(o itemhistory.Result) error {
 		return p.document.End(o)
 	}
 	return p.out.Report(o, func(w io.Writer) {
-		users := render.NewUsers(o.Logins, ui.IsTerminal(p.out.Stdout))
+		users := render.NewUsers(o.Logins)
 		if p.count == 0 {
 			fmt.Fprintln(w, "no revisions were found")
 		}
 		if !p.hasLastChange && !p.options.diff && o.Item.LastChange != nil {
 			printLastChange(w, o.Item, users)
 		}
-		render.PrintCaveats(w, &o.Answer, users)
+		render.PrintCaveats(w, &o.Answer)
 	})
 }
 

@@ -67,7 +67,7 @@ func TestStatusShowsHowFarBackEachCopyReaches(t *testing.T) {
 	s.run(0, "backup")
 	require.Equal(t, []int{3, 2, 1}, s.chainCounts(""))
 	require.Equal(t, []int{2}, s.chainCounts("-r READ"))
-	require.Regexp(t, `(?s)^OK .*repo: has everything\n.* reaches back to .*, in 3 chains\n`+
+	require.Regexp(t, `(?s)^OK .*repo: is up to date\n.* reaches back to .*, in 3 chains\n`+
 		`.*does not have 1 older chain .*does not have 2 older chains .*zodbrepl ship --all`, s.run(0, "status"))
 
 	s.configure("targets: ['WRITE', 'TARGET']\nkeep-daily: 2\nprune-targets: true")

@@ -14,19 +14,10 @@ import (
 // Describe says how much of a master's Data.fs a copy has, or how much of it a standby has applied. since is
 // Copy.Since in words: "for 5m".
 func (s Status) Describe(c Copy, since string, now time.Time) string {
-	return s.describe(c, "has everything", since, now)
-}
-
-// DescribeForPeople is Describe without the words that scripts expect, which suggest that a copy has all chains.
-func (s Status) DescribeForPeople(c Copy, since string, now time.Time) string {
-	return s.describe(c, "is up to date", since, now)
-}
-
-func (s Status) describe(c Copy, ifCurrent, since string, now time.Time) string {
 	if s.isStandby() {
 		return s.describeApplied(c, now)
 	}
-	text := ifCurrent
+	text := "is up to date" // which says nothing about the older chains
 	switch {
 	case c.Problem != "":
 		text = c.Problem
@@ -102,7 +93,7 @@ func (s Status) Unapplied() string {
 	return fmt.Sprintf("%d entries are not applied", s.Pending)
 }
 
-// Evidence says how far a copy reaches unless it has everything, when this host has found it good, and how it is
+// Evidence says how far a copy reaches unless it is up to date, when this host has found it good, and how it is
 // protected. Without withVerified it leaves the time in Verified to the caller.
 func (c Copy) Evidence(now time.Time, withVerified bool) string {
 	var texts []string
@@ -117,7 +108,7 @@ func (c Copy) Evidence(now time.Time, withVerified bool) string {
 	add(!c.Complete.IsZero(), "found complete "+ago(c.Complete))
 	add(c.Complete.IsZero() && c.examined != nil, "no audit has passed yet")
 	add(!c.Verified.IsZero() && withVerified, "verified "+ago(c.Verified))
-	add(c.isNeverVerified(), "last verification: never") // a script may search for "verified"
+	add(c.isNeverVerified(), "last verification: never")
 	add(!c.PartlyVerified.IsZero(), "read "+ago(c.PartlyVerified)+" except deltas and blobs, which need recovery.key")
 	if e := c.examined; e != nil {
 		add(!e.intact.Round.Began.IsZero(), "verify continues a round that began "+ago(e.intact.Round.Began))

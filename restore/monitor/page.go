@@ -64,7 +64,7 @@ func (s Site) forPage(now time.Time) page.Database {
 	}
 	for _, c := range st.Copies {
 		shown := page.Copy{Kind: "repository", Where: c.Where,
-			Has:    st.DescribeForPeople(c, "since "+at(c.Since).String(), now),
+			Has:    st.Describe(c, "since "+at(c.Since).String(), now),
 			Reach:  c.Reach(func(t time.Time) string { return at(t).Text("2 Jan 2006 15:04 MST") }),
 			Detail: c.Space(now), IsBehind: c.Missing > 0 || !c.Since.IsZero() || !st.BehindSince.IsZero(),
 			IsStuck:  c.Problem != "" || st.isDamaged(c) || d.IsStandby && !st.Follows(),

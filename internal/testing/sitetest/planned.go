@@ -179,7 +179,7 @@ func (h history) moveServer(withRepository bool) {
 	if code, printed := h.run(h.master, "backup"); code != 3 || !strings.Contains(printed, "backup --adopt") {
 		h.fail("steps: the first backup after a move does not name --adopt: %s", firstLine(printed))
 	}
-	h.scheduled(h.master, "backup", pick(h, "--adopt", "--take-over"))
+	h.scheduled(h.master, "backup", "--adopt")
 	h.observe()
 	if code, _ := h.run(old, "backup"); code == 0 {
 		h.fail("truth: the old server still backs up")

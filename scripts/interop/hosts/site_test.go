@@ -339,7 +339,7 @@ func (s *site) replicates(master, standby string) {
 func (s *site) backedUp(master, copy string) {
 	s.t.Helper()
 	until(s.t, copy+" has everything", func() bool {
-		return strings.Contains(s.sh(master, "zope", "zodbrepl status").stdout, copy+": has everything")
+		return strings.Contains(s.sh(master, "zope", "zodbrepl status").stdout, copy+": is up to date")
 	})
 }
 

@@ -119,7 +119,7 @@ func (s *site) explainsDenials() {
 func (s *site) deliver() {
 	s.t.Helper()
 	s.commit(s.bms1, "blob plain")
-	s.until(s.bms1, asZope("zodbrepl status | grep '/mnt/zodb: has everything'"))
+	s.until(s.bms1, asZope("zodbrepl status | grep '/mnt/zodb: is up to date'"))
 }
 
 // beginJournal makes the live backup write an increment, and waits until the server has only the next journal.

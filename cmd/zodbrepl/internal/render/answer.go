@@ -21,23 +21,14 @@ func PrintMoment(w io.Writer, a *browse.Answer, users Users) {
 		a.Data+a.Repository)
 }
 
-// Users prints the users of transactions. A terminal gets the login in place of a UUID. A script gets the user as it
-// is stored, and the logins in notes.
-type Users struct {
-	logins     browse.Logins
-	isTerminal bool
-}
+// Users prints the users of transactions, with the login in place of a UUID.
+type Users struct{ logins browse.Logins }
 
 // NewUsers returns the Users of an answer.
-func NewUsers(logins browse.Logins, isTerminal bool) Users { return Users{logins, isTerminal} }
+func NewUsers(logins browse.Logins) Users { return Users{logins} }
 
 // Text returns a user.
-func (u Users) Text(user string) string {
-	if u.isTerminal {
-		return u.logins.Replace(user)
-	}
-	return user
-}
+func (u Users) Text(user string) string { return u.logins.Replace(user) }
 
 // Change returns the time of a change, and its user if it has one.
 func (u Users) Change(c browse.Change) string {
@@ -47,18 +38,8 @@ func (u Users) Change(c browse.Change) string {
 	return ui.LocalTime(c.Time) + " by " + u.Text(c.User)
 }
 
-// PrintNotes prints the logins that Text does not show.
-func (u Users) PrintNotes(w io.Writer) {
-	for _, l := range u.logins {
-		if !u.isTerminal {
-			plain.Fprintf(w, "note: the user %s has the login %s\n", l.User, l.Login)
-		}
-	}
-}
-
 // PrintCaveats prints what an answer has left out.
-func PrintCaveats(w io.Writer, a *browse.Answer, users Users) {
-	users.PrintNotes(w)
+func PrintCaveats(w io.Writer, a *browse.Answer) {
 	for _, text := range a.Warnings {
 		plain.Fprintf(w, "note: %s\n", text)
 	}
@@ -73,11 +54,10 @@ func PrintCaveats(w io.Writer, a *browse.Answer, users Users) {
 func ReportAnswer(c *ui.Console, result any, a *browse.Answer, text func(w io.Writer, t *ui.Table)) error {
 	return cmp.Or(c.Report(result, func(w io.Writer) {
 		t := c.NewTable()
-		users := NewUsers(a.Logins, t.IsTerminal)
-		PrintMoment(w, a, users)
+		PrintMoment(w, a, NewUsers(a.Logins))
 		text(w, t)
 		t.Flush()
-		PrintCaveats(w, a, users)
+		PrintCaveats(w, a)
 	}), a.Err())
 }
 

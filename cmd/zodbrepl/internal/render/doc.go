@@ -2,6 +2,5 @@
 // ls, show, dump and du share.
 //
 // It knows no options and changes no file. Only [Inspection] reads: it prints the transactions of a Data.fs one by
-// one, so its memory does not depend on their number. Scripts may read the text that a pipe gets, so a wording for
-// people belongs in the form for terminals.
+// one, so its memory does not depend on their number.
 package render

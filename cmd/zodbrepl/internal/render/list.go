@@ -92,11 +92,7 @@ func baseText(c repository.ListedChain) string {
 func PrintIncrements(s ui.TableStyle, w io.Writer, c repository.ListedChain) error {
 	plain.Fprintf(w, "chain %s%s\n", c.Chain, baseText(c))
 	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	counted := "TRANSACTIONS"
-	if s.IsTerminal {
-		counted = "COMMITS"
-	}
-	s.Row(t, "  FILE", ui.Detail{Cell: "ENTRY"}, ui.Detail{Cell: "END"}, ui.Detail{Cell: "RAW"}, "STORED", counted,
+	s.Row(t, "  FILE", ui.Detail{Cell: "ENTRY"}, ui.Detail{Cell: "END"}, ui.Detail{Cell: "RAW"}, "STORED", "COMMITS",
 		"LAST TID", "LAST TIME")
 	for _, i := range c.Increments {
 		var entry, count, tid, at any = "-", "-", "-", "made by repozo"

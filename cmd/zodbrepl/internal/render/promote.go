@@ -18,7 +18,7 @@ func IsUnusualPromotion(r standby.PromoteResult) bool {
 		(r.Unapplied > 0 || r.Undelivered != "" || r.Newest == nil && r.Replaced != "")
 }
 
-// PrintUnusualPromotion tells a person what such a promotion lacks, and then all steps in their order. rescue has
+// PrintUnusualPromotion prints what such a promotion is missing, and then all steps in their order. rescue has
 // those for abandoned transactions, or is "".
 func PrintUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, rescue string) {
 	old := cmp.Or(r.Replaced, "the old master")
@@ -40,6 +40,7 @@ func PrintUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, r
 		plain.Fprintf(w, "MISSING: later transactions of %s (%d known)\n  because: %s\n", old, lost, r.Missing[0].Why)
 	}
 	PrintBlobCheck(w, r)
+	PrintFormerClients(w, r)
 	steps := []string{"stop ZEO on " + old + ", if it still runs",
 		"stop the ZEO clients, and remove their caches (*.zec)",
 		"start ZEO here, unless --exec has done so, and then the clients"}
@@ -54,6 +55,16 @@ func PrintUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, r
 	fmt.Fprintln(w, "next:")
 	for i, step := range steps {
 		plain.Fprintf(w, "  %d. %s\n", i+1, step)
+	}
+}
+
+// PrintFormerClients prints the ZEO clients that were connected to the standby, if any.
+func PrintFormerClients(w io.Writer, r standby.PromoteResult) {
+	if c := r.Clients; c != nil && len(c.Connected) > 0 {
+		plain.Fprintf(w, "  connected to this standby until %s:\n", ui.TimeText(c.Updated))
+		for _, line := range ClientLines(*c) {
+			plain.Fprintf(w, "    %s\n", line)
+		}
 	}
 }
 

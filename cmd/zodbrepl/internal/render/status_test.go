@@ -12,16 +12,16 @@ import (
 	"zodbrepl/restore/node"
 )
 
-func TestATerminalCallsASupersededHostTheFormerMaster(t *testing.T) {
+func TestASupersededHostIsCalledTheFormerMaster(t *testing.T) {
 	var s monitor.Status
 	s.Data, s.Role, s.Condition.Name = "Data.fs", "promoted", node.ConditionSuperseded
 	s.Others = []monitor.OtherMaster{{Host: "bms2", Epoch: 3, Relation: node.ConditionSuperseded}}
-	atTerminal := map[string]string{}
+	texts := map[string]string{}
 	for _, row := range NodeRows(s, true, time.Time{}) {
-		atTerminal[row.Label] = row.AtTerminal
+		texts[row.Label] = row.Text
 	}
-	require.Equal(t, "former master", atTerminal["role"])
-	require.Equal(t, "the new master is host bms2, epoch 3", atTerminal["other"])
+	require.Equal(t, "former master", texts["role"])
+	require.Equal(t, "the new master is host bms2, epoch 3", texts["other"])
 }
 
 func TestTheGravestFindingOfAllDatabasesComesFirst(t *testing.T) {

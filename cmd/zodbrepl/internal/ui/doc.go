@@ -3,7 +3,7 @@
 //
 //	return out.Report(result, func(w io.Writer) { plain.Fprintf(w, "wrote %s\n", result.File) })
 //
-// Only a terminal gets bars, colours and shortened tables. A file or a pipe gets every column and exact times. Control
-// characters in a text result are escaped, so foreign text cannot command the terminal. JSON is exact, and also has
-// the keys of the first release.
+// A result has one wording, wherever it goes. Only a terminal gets bars, colours and shortened tables; a file or a
+// pipe gets every column and exact times. Control characters in a text result are escaped, so foreign text cannot
+// command the terminal. JSON is exact.
 package ui

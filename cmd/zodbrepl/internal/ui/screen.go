@@ -16,7 +16,6 @@ import (
 type Row struct {
 	Label, Text string
 	Colour      Colour // of the label
-	AtTerminal  string // replaces a text that scripts may read; "": none
 }
 
 // Colour is one of a terminal, as its commands name it.
@@ -65,9 +64,6 @@ func (t Screen) Text(rows []Row) string {
 			label = fmt.Sprintf("\x1b[%sm%s\x1b[0m", r.Colour, label)
 		}
 		text := plain.Line(r.Text)
-		if t.file != nil && r.AtTerminal != "" {
-			text = plain.Line(r.AtTerminal)
-		}
 		// A command in a next step can be pasted only if the terminal has broken its line.
 		isStep := r.Label == "next" || strings.TrimSpace(r.Label) == "to end it"
 		if width-labelWidth >= narrow && (!isStep || t.isOccupied) {

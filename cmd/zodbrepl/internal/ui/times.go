@@ -1,8 +1,6 @@
 package ui
 
 import (
-	"os"
-	"sync"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -26,17 +24,11 @@ func TIDTimeText(tid filestorage.TID) string {
 	return TimeText(tid.Time())
 }
 
-// LocalTime returns a time in seconds, in the zone of this host. A person at a terminal gets the zone of the site, if
-// it has one: the times that this person types are in that zone.
+// LocalTime returns a time in seconds, in the zone of the site, or else of this host. The times that a person types
+// are in the zone of the site too.
 func LocalTime(t time.Time) string {
-	zone := time.Local
-	if isAtTerminal() {
-		zone = timezone.SiteOr(zone)
-	}
-	return t.In(zone).Format("2006-01-02 15:04:05 MST")
+	return t.In(timezone.SiteOr(time.Local)).Format("2006-01-02 15:04:05 MST")
 }
-
-var isAtTerminal = sync.OnceValue(func() bool { return IsTerminal(os.Stdout) })
 
 // LocalTIDTime is LocalTime for a transaction; "-" for tid 0.
 func LocalTIDTime(tid filestorage.TID) string {
