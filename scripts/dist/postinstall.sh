@@ -16,7 +16,7 @@ configure/ | 1/)
 	;;
 esac
 
-# The PATH has it first, and the units of the first release name it.
+# The PATH has it first.
 if [ -e /usr/local/bin/zodbrepl ] && [ "$(realpath /usr/local/bin/zodbrepl)" != "$(realpath /usr/bin/zodbrepl)" ]; then
 	echo "zodbrepl: /usr/local/bin/zodbrepl is used instead of the package's program; run:" \
 		"ln -sf /usr/bin/zodbrepl /usr/local/bin/zodbrepl &&" \

@@ -10,5 +10,5 @@ rm -rf /usr/share/zodbrepl/__pycache__ /usr/share/zodbrepl/zodbrepl_site/__pycac
 systemctl stop 'zodbrepl@*' 'zodbrepl-*'
 # A template stands for the units of all databases.
 cd /usr/lib/systemd/system && systemctl disable zodbrepl-*.timer zodbrepl-watch@.service zodbrepl-live@.service \
-	zodbrepl@.service zodbrepl-serve.service zodbrepl-watch.service
+	zodbrepl@.service zodbrepl-serve.service
 exit 0

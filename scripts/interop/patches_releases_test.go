@@ -17,7 +17,7 @@ import (
 	"zodbrepl/scripts/interop/built"
 )
 
-var releasesWithoutPatches = []string{firstRelease, "10db72c", "bc646894"}
+var releasesWithoutPatches = []string{"10db72c", "bc646894"}
 
 func eachOfReleases(t *testing.T, releases []string, test func(t *testing.T, release, program string)) {
 	testkit.Long(t, "it builds each release from the history")
@@ -33,7 +33,7 @@ func eachOfReleases(t *testing.T, releases []string, test func(t *testing.T, rel
 // outdated is an earlier release that uses one copy of a site.
 type outdated struct {
 	*packedSite
-	release, program, repo string
+	program, repo string
 }
 
 func TestEarlierReleasesDoNoHarmToPatches(t *testing.T) {
@@ -45,7 +45,7 @@ func TestEarlierReleasesDoNoHarmToPatches(t *testing.T) {
 				for _, where := range []string{ownCopy, plainCopy, patchedCopy} {
 					for name, use := range usesByRelease(release) {
 						s.trial(where+"/"+name, func(s *packedSite) {
-							use(outdated{s, release, program, s.path(where)})
+							use(outdated{s, program, s.path(where)})
 						})
 					}
 				}
@@ -57,12 +57,10 @@ func TestEarlierReleasesDoNoHarmToPatches(t *testing.T) {
 func usesByRelease(release string) map[string]func(outdated) {
 	uses := map[string]func(outdated){
 		"recover": outdated.recovers, "ship": outdated.ships, "watch": outdated.watches, "promote": outdated.promotes,
+		"prune":         outdated.prunes,
 		"backup":        func(o outdated) { o.backsUp(false, "backup") },
 		"backup --full": func(o outdated) { o.backsUp(false, "backup", "--full") },
 		"repozo -k":     func(o outdated) { o.backsUp(true, "repozo", "-BFzk") },
-	}
-	if release != firstRelease {
-		uses["prune"] = outdated.prunes
 	}
 	if release == "bc646894" {
 		uses["repair"] = outdated.repairs
@@ -153,9 +151,7 @@ func (o outdated) ships() {
 	}
 	to(mkdir(o.t, o.dir, "new"))
 	to(o.path("behind"))
-	if o.release != firstRelease {
-		to(mkdir(o.t, o.dir, "all"), "--all")
-	}
+	to(mkdir(o.t, o.dir, "all"), "--all")
 	if o.repo != o.path(ownCopy) {
 		o.leavesAlone("ship", "-r", o.path(ownCopy), "--target", o.repo)
 	}
@@ -185,7 +181,7 @@ func (o outdated) standby() string {
 func (o outdated) watches() {
 	for _, data := range []string{o.standby(), o.path("New.fs")} {
 		r := o.leavesAlone("watch", "--once", "--from", o.repo, "--data", data)
-		if r.code == 0 && o.release != firstRelease { // which sees no backup of any later release
+		if r.code == 0 {
 			sameBytes(o.t, o.newest(), data, "followed with code 0")
 		} else if _, err := os.Stat(data); err == nil {
 			o.requirePastOfMaster(data)
@@ -203,98 +199,9 @@ func (o outdated) promotes() {
 		return
 	}
 	sameBytes(o.t, o.points[o.stamps()[1]], data, "the promoted standby")
-	if o.release != firstRelease {
-		require.Contains(o.t, r.stdout, "it is not known whether transactions are missing")
-		o.peer.grow(data, "plain")
-		own := mkdir(o.t, o.dir, "own")
-		require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", own, "--target", o.repo).code)
-		require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", o.repo).code)
-	}
-}
-
-func TestEarlierReleasesRecoverNoPatchThatAPromotionHasLeftBehind(t *testing.T) {
-	withLog := releasesWithoutPatches[1:] // the first, like repozo, knows nothing of a promotion
-	eachOfReleases(t, withLog, func(t *testing.T, release, program string) {
-		for _, isOffline := range []bool{false, true} {
-			s := newPackedSite(t, newPeer(t, ".venv"), program)
-			o, standby, out := outdated{s, release, program, s.path(ownCopy)}, s.path("Standby.fs"), s.path("Out.fs")
-			zodbrepl(t, "watch", "--once", "--from", o.repo, "--data", standby)
-			s.backUp("plain pack plain")
-			require.Len(t, patchesIn(t, s.path(patchedCopy)), 3)
-			if isOffline {
-				require.NoError(t, os.Rename(o.repo, s.path("unmounted")))
-			}
-			zodbrepl(t, "promote", "--no-drain", "--data", standby)
-			if isOffline {
-				require.NoError(t, os.Rename(s.path("unmounted"), o.repo))
-				zodbrepl(t, "backup", "-f", standby, "-r", mkdir(t, s.dir, "new"), "--target", o.repo)
-			}
-			if o.leavesAlone("recover", "-r", o.repo, "-o", out).code == 0 {
-				sameBytes(t, bytesOf(t, standby), out, "recovered with code 0")
-			}
-		}
-	})
-}
-
-func TestAStandbyOfAnEarlierReleaseGetsWholeFiles(t *testing.T) {
-	eachOfReleases(t, releasesWithoutPatches, func(t *testing.T, release, program string) {
-		p := newPeer(t, ".venv")
-		a, b := installPair(t, program, false)
-		backUp := func(target string, steps ...string) {
-			p.grow(a.data, steps...)
-			a.exits(0, a.backupArgs("--target", target)...)
-		}
-		follow := func() {
-			b.exits(0, "watch", "--once", "--from", b.incoming, "--data", b.data)
-			sameBytes(t, bytesOf(t, a.data), b.data, "the standby")
-		}
-		status := func() string { return a.try("status", "--data", a.data, "-r", a.incoming).stdout }
-		backUp(b.address, "ballast", "plain")
-		follow()
-		a.upgrade()
-		for range 2 { // the second base is no migrated chain
-			backUp(withPatches(b.address), "plain", "pack")
-			require.Empty(t, patchesIn(t, b.incoming))
-			if release != firstRelease {
-				follow()
-			}
-		}
-		require.Len(t, fullsIn(t, b.incoming), 3)
-		require.Contains(t, strings.Join(strings.Fields(status()), " "), b.data+" runs an earlier release")
-
-		b.upgrade()
-		follow()
-		backUp(withPatches(b.address), "plain", "pack")
-		require.Len(t, patchesIn(t, b.incoming), 1)
-		require.Contains(t, status(), "a patch of")
-		follow()
-	})
-}
-
-func TestAMasterOfAnEarlierReleaseReadsTheStatusOfTodaysStandby(t *testing.T) {
-	eachOfReleases(t, releasesWithoutPatches, func(t *testing.T, release, program string) {
-		p := newPeer(t, ".venv")
-		a, b := installPair(t, program, false)
-		for _, step := range []string{"ballast", "pack"} {
-			p.grow(a.data, "plain", step)
-			a.exits(0, a.backupArgs("--target", b.address)...)
-			b.exits(0, "watch", "--once", "--from", b.incoming, "--data", b.data)
-			b.upgrade()
-		}
-		if release == firstRelease {
-			require.Empty(t, a.exits(0, "ship", "-r", a.incoming, "--target", b.address).stderr)
-		} else {
-			r := a.exits(0, "status", "--json", "--data", a.data, "-r", a.incoming, "--target", b.address)
-			require.Contains(t, r.stdout, b.data)
-			a.exits(0, "prune", "-r", b.address, "--keep-last", "1")
-			require.Len(t, fullsIn(t, b.incoming), 1)
-		}
-
-		a.upgrade() // the same status must announce that the standby reads patches
-		for range 2 {
-			p.grow(a.data, "plain", "pack")
-			a.exits(0, a.backupArgs("--target", withPatches(b.address))...)
-		}
-		require.NotEmpty(t, patchesIn(t, b.incoming))
-	})
+	require.Contains(o.t, r.stdout, "it is not known whether transactions are missing")
+	o.peer.grow(data, "plain")
+	own := mkdir(o.t, o.dir, "own")
+	require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", own, "--target", o.repo).code)
+	require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", o.repo).code)
 }

@@ -77,9 +77,6 @@ func newPackedSite(t *testing.T, p *peer, first string) *packedSite {
 			"--target", s.path(plainCopy), "--target", s.path(patchedCopy))
 	}
 	copyTree(t, s.path(patchedCopy), s.path("behind"))
-	if _, err := os.Stat(s.path("behind/log")); err != nil { // a chain of the first release is no base
-		s.backUp("plain", "--full")
-	}
 	s.backUp("pack plain")
 	s.backUp("plain delete")
 	s.backUp("pack plain")

@@ -9,21 +9,11 @@
 #                                  has not made it the master already, for then ZEO is dead
 #
 # ZEO is asked at 127.0.0.1:8100, or at ZODBREPL_ZEO_ADDRESS in /etc/default/zodbrepl.
-#
-# Without DATABASE, as in the first release, that file has ZODBREPL_DATA, ZODBREPL_FROM and perhaps ZODBREPL_HEALTHZ,
-# and ZEO is asked only if it has ZODBREPL_ZEO_ADDRESS.
 set -u
 
-# usage PROBLEM
-usage() {
-	echo "$1; usage: $0 DATABASE" >&2
+if [ $# -ne 1 ] || [ -z "$1" ]; then
+	echo "wrong arguments: $*; usage: $0 DATABASE" >&2
 	exit 2
-}
-
-if [ $# -eq 0 ]; then
-	set -- ''
-elif [ $# -gt 1 ] || [ -z "$1" ]; then
-	usage "wrong arguments: $*"
 fi
 database=$1
 defaults=${ZODBREPL_DEFAULTS:-/etc/default/zodbrepl}
@@ -62,16 +52,7 @@ as_owner() {
 }
 
 mkdir -p "$run"
-if [ -n "$database" ]; then
-	configure
-	set -- --storage "$database"
-else
-	data=${ZODBREPL_DATA-} from=${ZODBREPL_FROM-} healthz=${ZODBREPL_HEALTHZ:-http://127.0.0.1:8001/healthz}
-	if [ -z "$data" ] || [ -z "$from" ]; then
-		usage "no DATABASE, and $defaults does not set ZODBREPL_DATA and ZODBREPL_FROM"
-	fi
-	set -- --data "$data" --from "$from"
-fi
+configure
 
 status=$("$ZODBREPL_BINARY" status --json --offline --data "$data") || exit 1
 field() { echo "$status" | sed -n "s/^  \"$1\": \"\\{0,1\\}\\([^\",]*\\)\"\\{0,1\\},\$/\\1/p"; }
@@ -84,12 +65,10 @@ if [ "$(field role)" = standby ]; then
 fi
 
 if [ "$(field locked_by_pid)" != 0 ]; then
-	if [ -n "${ZODBREPL_ZEO_ADDRESS-}" ]; then
-		# One that still reads its index refuses the connection at once.
-		address=/dev/tcp/${ZODBREPL_ZEO_ADDRESS%:*}/${ZODBREPL_ZEO_ADDRESS##*:}
-		timeout 1 bash -c "exec 3<>'$address' && printf '\\0\\0\\0\\4ruok' >&3 && head -c 1 <&3" >/dev/null 2>&1
-		[ $? != 124 ] || exit 1
-	fi
+	# A ZEO server that still reads its index refuses the connection at once.
+	address=/dev/tcp/${ZODBREPL_ZEO_ADDRESS%:*}/${ZODBREPL_ZEO_ADDRESS##*:}
+	timeout 1 bash -c "exec 3<>'$address' && printf '\\0\\0\\0\\4ruok' >&3 && head -c 1 <&3" >/dev/null 2>&1
+	[ $? != 124 ] || exit 1
 	# A repository that is silent is no reason to stop. Its reader may hang, and keeps the lock.
 	exec 9>"$run/look" && flock -n 9 || exit 0
 	set -- timeout 2 "$ZODBREPL_BINARY" status --json --data "$data" --from "$from"
@@ -102,10 +81,10 @@ fi
 if [ "$(cat "$run/wish" 2>/dev/null)" = MASTER ] && flock -n "$run/lock" true; then
 	exit 1
 fi
-"$ZODBREPL_BINARY" rejoin --dry-run "$@" >/dev/null 2>&1
+"$ZODBREPL_BINARY" rejoin --dry-run --storage "$database" >/dev/null 2>&1
 code=$?
 if [ $code = 1 ]; then
-	as_owner "$ZODBREPL_BINARY" rejoin --dry-run "$@" >/dev/null 2>&1
+	as_owner "$ZODBREPL_BINARY" rejoin --dry-run --storage "$database" >/dev/null 2>&1
 	code=$?
 fi
 case $code in

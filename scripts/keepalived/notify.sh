@@ -3,9 +3,7 @@
 #
 #   notify.sh DATABASE {GROUP|INSTANCE} NAME {MASTER|BACKUP|FAULT|STOP} [PRIORITY]
 #
-# DATABASE is a name in /etc/zodbrepl/zodbrepl.yaml, which has the paths. keepalived adds the rest. Without DATABASE,
-# as in the first release, the paths are ZODBREPL_DATA and ZODBREPL_FROM in /etc/default/zodbrepl, and there is no last
-# backup unless that file has ZODBREPL_LAST_BACKUP.
+# DATABASE is a name in /etc/zodbrepl/zodbrepl.yaml, which has the paths. keepalived adds the rest.
 #
 #   MASTER              applies every increment that has arrived, promotes the standby, starts ZEO and the backups. On
 #                       a node that was promoted before, starts ZEO and the backups again. On a former master, refuses
@@ -29,12 +27,6 @@ say() {
 	logger -t zodbrepl-notify -- "$*" 2>/dev/null || :
 }
 
-# usage PROBLEM
-usage() {
-	say "$1; usage: $0 DATABASE {GROUP|INSTANCE} NAME {MASTER|BACKUP|FAULT|STOP} [PRIORITY]"
-	exit 2
-}
-
 # is_state WORD reports whether keepalived has such a state or event.
 is_state() {
 	case $1 in
@@ -43,40 +35,26 @@ is_state() {
 	esac
 }
 
-arguments=$*
-case ${1-} in
-GROUP | INSTANCE) is_state "${4-}" || set -- '' "$@" ;; # a database may have such a name
-esac
-if [ $# -lt 4 ] || [ $# -gt 5 ] || ! is_state "$4"; then
-	usage "wrong arguments: $arguments"
+if [ $# -lt 4 ] || [ $# -gt 5 ] || [ -z "$1" ] || ! is_state "$4"; then
+	say "wrong arguments: $*; usage: $0 DATABASE {GROUP|INSTANCE} NAME {MASTER|BACKUP|FAULT|STOP} [PRIORITY]"
+	exit 2
 fi
 database=$1
 shift
 ZODBREPL_ZEO_START="systemctl start zeo"
 ZODBREPL_ZEO_STOP="systemctl stop zeo"
-instance=${database:+@$database}
-ZODBREPL_WATCH_START="systemctl start zodbrepl-watch$instance"
-ZODBREPL_BACKUP_START="systemctl start zodbrepl-backup$instance.timer"
-ZODBREPL_BACKUP_STOP="systemctl stop zodbrepl-backup$instance.timer zodbrepl-backup$instance"
+ZODBREPL_WATCH_START="systemctl start zodbrepl-watch@$database"
+ZODBREPL_BACKUP_START="systemctl start zodbrepl-backup@$database.timer"
+ZODBREPL_BACKUP_STOP="systemctl stop zodbrepl-backup@$database.timer zodbrepl-backup@$database"
 # Not by systemd, which starts no unit while the host shuts down.
 ZODBREPL_LAST_BACKUP="env -u ZODBREPL_CONFIG runuser zope -s /bin/sh -c 'zodbrepl backup --storage $database'"
-[ -n "$database" ] || ZODBREPL_LAST_BACKUP=
 defaults=${ZODBREPL_DEFAULTS:-/etc/default/zodbrepl}
 # shellcheck source=/dev/null
 [ ! -e "$defaults" ] || . "$defaults"
 : "${ZODBREPL_BINARY:=zodbrepl}"
 run=${ZODBREPL_RUN:-/run/zodbrepl-notify/$database}
 [ ! -e "$run/zodbrepl.yaml" ] || export ZODBREPL_CONFIG="$run/zodbrepl.yaml" # see check.sh
-
-# $selected is the option that selects the database, and $from the repository if the configuration does not have it.
-if [ -n "$database" ]; then
-	selected=--storage=$database from='' rejoin="zodbrepl rejoin --storage $database"
-elif [ -n "${ZODBREPL_DATA-}" ] && [ -n "${ZODBREPL_FROM-}" ]; then
-	selected=--data=$ZODBREPL_DATA from=$ZODBREPL_FROM
-	rejoin="zodbrepl rejoin --data $ZODBREPL_DATA --from $from"
-else
-	usage "no DATABASE, and $defaults does not set ZODBREPL_DATA and ZODBREPL_FROM"
-fi
+rejoin="zodbrepl rejoin --storage $database"
 
 # try COMMAND: runs a command line, and logs its failure.
 try() {
@@ -87,7 +65,7 @@ try() {
 
 # is prints the role of the node: standby, promoted, master (a Data.fs that was never a standby's) or none.
 is() {
-	role=$("$ZODBREPL_BINARY" status --json --offline "$selected" 2>/dev/null |
+	role=$("$ZODBREPL_BINARY" status --json --offline --storage="$database" 2>/dev/null |
 		sed -n 's/^  "role": "\(.*\)",$/\1/p')
 	case $role in
 	none) echo master ;;
@@ -97,7 +75,7 @@ is() {
 
 # as_owner COMMAND... runs a command as the owner of Data.fs: root cannot read a share with root_squash.
 as_owner() {
-	data=$("$ZODBREPL_BINARY" status --json --offline "$selected" | sed -n 's/^  "data": "\(.*\)",$/\1/p')
+	data=$("$ZODBREPL_BINARY" status --json --offline --storage="$database" | sed -n 's/^  "data": "\(.*\)",$/\1/p')
 	owner=$(stat -L -c %U "$data") && [ "$owner" != root ] &&
 		setpriv --reuid "$owner" --regid "$(id -g "$owner")" --init-groups -- "$@"
 }
@@ -105,7 +83,7 @@ as_owner() {
 master() {
 	case $(is) in
 	standby)
-		if ! told=$("$ZODBREPL_BINARY" promote "$selected" --exec '' 2>&1 9>&-); then
+		if ! told=$("$ZODBREPL_BINARY" promote --storage="$database" --exec '' 2>&1 9>&-); then
 			say "not promoted: $told"
 			return 1
 		fi
@@ -114,7 +92,7 @@ master() {
 	promoted | master)
 		# Another node may have been promoted meanwhile. If a server runs here already, rejoin refuses too, because of
 		# the lock; then this was checked when the server was started.
-		set -- "$ZODBREPL_BINARY" rejoin --dry-run "$selected" ${from:+--from "$from"}
+		set -- "$ZODBREPL_BINARY" rejoin --dry-run --storage="$database"
 		told=$("$@" 2>&1 9>&-)
 		code=$?
 		if [ $code = 1 ]; then
@@ -136,7 +114,7 @@ If none was, run: $ZODBREPL_ZEO_START; $ZODBREPL_BACKUP_START"
 		esac
 		;;
 	*)
-		say "there is no Data.fs of ${database:-$ZODBREPL_DATA}, see zodbrepl status: nothing can be promoted"
+		say "there is no Data.fs of $database, see zodbrepl status: nothing can be promoted"
 		return 1
 		;;
 	esac

@@ -410,3 +410,30 @@ func TestKeepalivedFailsOver(t *testing.T) {
 	a.follows()
 	until(t, "a may have the address again", func() bool { return a.command(scripts[a].check, "main").Run() == nil })
 }
+
+func TestKeepalivedsScriptsRefuseUnknownArguments(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	data, share := filepath.Join(dir, "Data.fs"), mkdir(t, dir, "share")
+	commit(t, data, 1)
+	good(t, "backup", "-f", data, "-r", share)
+	n := newNotified(t, dir, data, share)
+	require.Zero(t, finish(t, exec.Command(n.check, "main")).code)
+	require.NotZero(t, finish(t, exec.Command(n.check, "unknown")).code)
+	for _, args := range [][]string{
+		{n.notify},
+		{n.notify, "main", "INSTANCE", "zodb", "master", "100"},
+		{n.notify, "main", "zodb", "MASTER", "100"},
+		{n.notify, "main", "main", "INSTANCE", "zodb", "MASTER", "100"},
+		{n.notify, "main", "INSTANCE", "zodb", "MASTER", "100", "more"},
+		{n.notify, "INSTANCE", "zodb", "MASTER", "100"}, // without DATABASE
+		{n.check},
+		{n.check, ""},
+		{n.check, "main", "other"},
+	} {
+		r := finish(t, exec.Command(args[0], args[1:]...))
+		require.Equal(t, 2, r.code, "%q: %s", args, r.stderr)
+		require.Contains(t, r.stderr, "usage: ", args)
+		require.Empty(t, n.did(), args)
+	}
+}

@@ -110,7 +110,6 @@ func TestTheUnitsAllowMailsAndGroups(t *testing.T) {
 		"install -m 4755 /usr/bin/install /usr/local/bin/suid")
 	units, err := filepath.Glob(filepath.Join(root, "scripts/systemd/*.service"))
 	require.NoError(t, err)
-	m.Write("/etc/default/zodbrepl", "", 0o644) // zodbrepl-watch.service requires it
 	start := "systemctl daemon-reload"
 	for _, path := range units {
 		unit := filepath.Base(path)
