@@ -26,13 +26,6 @@ const zlibHead = 1 << 10
 // cipher.encryptingstorage. No pickle of a class begins with it, as it is the opcode that ends a pickle.
 const transformMark = '.'
 
-// IsBlob reports whether data is that of a blob's data record: the first pickle is exactly the class ZODB.blob.Blob
-// (ZODB: is_blob_record in blob.py). IsBlob unpacks data that zc.zlibstorage compressed.
-//
-// The first HeadSize bytes of the data are enough. A record with a back pointer has no data: pass the data of the
-// record to which it leads.
-func IsBlob(data []byte) bool { return hasBlobClass(unpacked(data)) }
-
 func isCompressed(data []byte) bool { return bytes.HasPrefix(data, []byte(".z")) }
 
 // unpacked returns the beginning of data that zc.zlibstorage compressed, and other data as it is.

@@ -98,3 +98,34 @@ func TestStandbyStatuses(t *testing.T) {
 	require.Len(t, problems, 1)
 	require.Equal(t, layout.StandbyDir+"/"+broken, problems[0].File)
 }
+
+func TestAStatusThatEndsWithAnEmptyLineIsRead(t *testing.T) { // as releases 1.0 to 1.2 wrote it
+	dir, want := backend.Dir(t.TempDir()), someStatus()
+	b, err := json.MarshalIndent(want, "", "  ")
+	require.NoError(t, err)
+	require.NoError(t, backend.WriteFile(t.Context(), dir, want.name(), append(b, "\n\n"...)))
+
+	got, err := ReadStandbyStatus(t.Context(), dir, want.Node)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}
+
+func TestARetiredStatusCountsAsAbsent(t *testing.T) {
+	for name, members := range map[string]string{
+		"of today":       "",
+		"of release 1.2": `"host":"retired","role":"promoted","condition_name":"older-release",`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, a := backend.Dir(t.TempDir()), someStatus()
+			stored := `{"node":"` + a.Node + `",` + members + `"retired_at":"2026-03-01T12:00:00Z"}` + "\n"
+			require.NoError(t, backend.WriteFile(t.Context(), dir, a.name(), []byte(stored)))
+
+			_, err := ReadStandbyStatus(t.Context(), dir, a.Node)
+			require.ErrorIs(t, err, ErrRetired)
+			statuses, problems, err := ReadStandbyStatuses(t.Context(), dir)
+			require.NoError(t, err)
+			require.Empty(t, statuses)
+			require.Empty(t, problems)
+		})
+	}
+}

@@ -80,7 +80,7 @@ func (c Command) String() string {
 }
 
 // Step is a next step: a text with a line for each alternative, and the commands in it. The zero value is no step.
-// Steps are comparable, so that the results that carry one stay comparable.
+// Steps are comparable, so that cmp.Or chooses the first of several.
 type Step struct {
 	before  string  // the text before the command
 	command Command // without a name at the end of the step

@@ -1,7 +1,6 @@
 package restoretest
 
 import (
-	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -11,8 +10,7 @@ import (
 )
 
 // Moment returns the moment of a tid or a time.
-func Moment(t testing.TB, text string) catalog.Moment {
-	t.Helper()
+func Moment(t require.TestingT, text string) catalog.Moment {
 	v, err := moment.ParseBound(text, time.Now().UTC())
 	require.NoError(t, err)
 	return catalog.MomentOf(v)

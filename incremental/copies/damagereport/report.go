@@ -24,7 +24,7 @@ import (
 // replaces it atomically. It quotes no data, because the repository may be encrypted.
 type report struct {
 	Format int `json:"format"`
-	// Kind and Found are all that release 1.0 reads and writes. "": no damage.
+	// Kind and Found are all that a report of release 1.0 has. "": no damage.
 	Kind    finding.Kind `json:"finding_kind"`
 	Subject string       `json:"subject"`
 	Found   time.Time    `json:"found_at,omitzero"`
