@@ -179,7 +179,7 @@ mounts: ## the README's pair on NFS 4.2, NFS 3 and Samba, and power cuts on ext4
 	CGO_ENABLED=0 $(GOTEST) -tags interop -parallel 7 -timeout 60m $(GOTESTFLAGS) $(MOUNTS)
 
 .PHONY: lint
-lint: ## gofmt, vet, staticcheck, apidiff, shellcheck, ruff, mypy, tidy modules, and the rules of scripts/lint
+lint: ## gofmt, vet, staticcheck, shellcheck, ruff, mypy, tidy modules, and the rules of scripts/lint
 	scripts/lint/lint.sh
 
 .PHONY: release-guard

@@ -30,7 +30,7 @@ import (
 )
 
 // version is the one of the program and of all packages: scripts/version.sh reads this line.
-var version = "1.2.0"
+var version = "2.0.0"
 
 // commit is set by the linker.
 var commit = "unknown"

@@ -67,7 +67,6 @@ check staticcheck go tool staticcheck -tags interop ./...
 check 'go mod tidy' go mod tidy -diff
 check 'go mod verify' go mod verify
 check 'the rules of scripts/lint' go test -vet=off -tags interop -count=1 ./scripts/lint
-check 'the exported Go API of the releases' scripts/lint/api.sh
 check shellcheck shell_scripts
 check 'ruff and mypy' scripts/lint/python.sh
 

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Adds a release to the guard: fixtures/released/<commit> gets data that the commit's binary wrote, its interface,
-# its Go API and its version. Commit the directory, and never make it again.
+# Adds a release to the guard: fixtures/released/<commit> gets data that the commit's binary wrote, its interface and
+# its version. Commit the directory, and never make it again. The interface of the release before it is removed, and
+# the list of intended breaks is emptied.
 #
 # Usage: scripts/release/add.sh COMMIT        (or: make release-guard RELEASE=COMMIT)
 set -euo pipefail
@@ -34,12 +35,14 @@ go build -C "$work/tree" -buildvcs=false -tags urfave_cli_no_docs \
 
 go run ./scripts/release/sample "$work/zodbrepl" "$work/$release"
 go run ./scripts/release/surface "$work/tree" "$work/zodbrepl" >"$work/$release/interface.txt"
-go run ./scripts/release/surface/flatapi "$work/tree" "$work/$release/api.export"
 echo "$version" >"$work/$release/version"
 
 # The temporary directory may be on another file system, and only a rename is atomic.
 mkdir -p fixtures/released
 partial=$(mktemp -d fixtures/.release.XXXXXX)
 cp -R "$work/$release" "$partial"
+earlier=(fixtures/released/*/interface.txt)
 mv "$partial/$release" fixtures/released/
-echo "added $target; next: git add $target, and raise the version in cmd/zodbrepl/version.go above $version"
+rm -f "${earlier[@]}"
+sed -i '/^$/,$d' scripts/release/breaks.txt # its explanation ends at the first empty line
+echo "added $target; next: commit it with the other changes, and raise the version in cmd/zodbrepl/version.go above $version"

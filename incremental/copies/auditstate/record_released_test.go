@@ -10,10 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 )
 
-// The records of this file have the keys of release 1.1.0 on which no scenario of scripts/release/sample depends.
+// The records of this file have the keys of 1.1.0 and 1.2.0 on which no scenario of scripts/release/sample depends.
 
 var releasedAt = time.Date(2027, 1, 4, 13, 0, 0, 0, time.UTC)
 
@@ -59,4 +60,23 @@ func TestTheReleasedHealingsOfADiskThatIsAwayAreRead(t *testing.T) {
 	away := o.AwayDisks(t.Context())
 	require.Len(t, away, 1)
 	require.Equal(t, []Healing{{At: releasedAt, Files: 2, First: "a.fsz"}}, away[0].Healings)
+}
+
+func TestAReleasedGapThatNeedsAKeyIsRead(t *testing.T) {
+	o := withReleased(t, "present", `{"copy": "/srv/target", "gap": {"since": "2027-01-04T13:00:00Z",
+		"first_entry": {"epoch": 1, "number": 2}, "chain_count": 3, "problem": "it is encrypted", "needs_key": true,
+		"retry_at": "2027-01-04T14:00:00Z"}}`)
+
+	want := Gap{Since: releasedAt, From: history.Name{Epoch: 1, Number: 2}, Count: 3, Problem: "it is encrypted",
+		NeedsKey: true, Retry: releasedAt.Add(time.Hour)}
+	require.Equal(t, want, o.Read(t.Context(), Present).Gap)
+}
+
+// The name of this record has the hash of its encoding, too.
+func TestTheReleasedRecordOfExpiredEntriesIsRead(t *testing.T) {
+	const stored = `{"expired_from":{"epoch":1,"number":2},"expired_to":{"epoch":1,"number":4}}`
+	o := withReleased(t, fmt.Sprintf("reach-%.16x", sha256.Sum256([]byte(stored))), stored)
+
+	want := history.Range{First: history.Name{Epoch: 1, Number: 2}, Last: history.Name{Epoch: 1, Number: 4}}
+	require.Equal(t, []history.Range{want}, o.Expired(t.Context()))
 }

@@ -167,7 +167,8 @@ func (s *site) command(host, line string, more ...string) *process {
 	p := &process{Cmd: exec.Command(s.binary, append(strings.Fields(line), more...)...)}
 	p.Dir, p.Stdout, p.Stderr = s.dir, &p.stdout, &p.stderr
 	// Neither the environment nor the configuration file of this machine may add a setting.
-	p.Env = append([]string{"PATH=/usr/bin:/bin", "TZ=UTC", "ZODBREPL_CONFIG=" + os.DevNull}, s.env...)
+	p.Env = append([]string{"PATH=/usr/bin:/bin", "TZ=UTC", "ZODBREPL_CONFIG=/nonexistent/zodbrepl.yaml",
+		"AWS_EC2_METADATA_DISABLED=true"}, s.env...)
 	if testing.Testing() && testing.Short() {
 		p.Env = append(p.Env, "GOMAXPROCS=1") // with so little data, a second core only spins
 	}

@@ -49,6 +49,10 @@ func TestTheVersionIsAboveThatOfEveryRelease(t *testing.T) {
 		"the version %s in cmd/zodbrepl/version.go must be above that of %s", source.Version, newest)
 }
 
+func TestTheRecordOfTheInterfaceIsThatOfTheNewestRelease(t *testing.T) {
+	require.FileExists(t, filepath.Join(newestRelease(t), "interface.txt"))
+}
+
 // A check runs only on the samples that exist. So a scenario is added together with the first release that has it.
 func TestTheNewestReleaseHasEveryScenario(t *testing.T) {
 	dir := filepath.Join(newestRelease(t), sampleDir)

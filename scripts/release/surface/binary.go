@@ -12,7 +12,8 @@ import (
 // command returns a run of the binary that sees neither the environment nor the configuration of this host. Leading
 // arguments of the form NAME=value are variables, as in a shell.
 func (e *extractor) command(ctx context.Context, args ...string) *exec.Cmd {
-	env := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + e.dir, "ZODBREPL_CONFIG="}
+	env := []string{"PATH=" + os.Getenv("PATH"), "HOME=" + e.dir, "ZODBREPL_CONFIG=",
+		"AWS_EC2_METADATA_DISABLED=true"}
 	for len(args) > 0 && strings.Contains(args[0], "=") {
 		env, args = append(env, args[0]), args[1:]
 	}

@@ -9,7 +9,7 @@ import (
 
 // facts has the properties of each subject. As text, a subject is one line:
 //
-//	option backup --ship: repeatable, value
+//	option backup --target: repeatable, value
 //
 // A later version may add subjects and properties. So a property states what users can rely on, never a restriction.
 type facts map[string][]string
@@ -18,12 +18,6 @@ func (f facts) add(subject string, properties ...string) {
 	all := slices.Concat(f[subject], properties)
 	slices.Sort(all)
 	f[subject] = slices.Compact(all)
-}
-
-// has reports whether a subject exists with all the properties.
-func (f facts) has(subject string, properties []string) bool {
-	have, exists := f[subject]
-	return exists && !slices.ContainsFunc(properties, func(p string) bool { return !slices.Contains(have, p) })
 }
 
 func (f facts) line(subject string) string {

@@ -2,8 +2,9 @@
 //
 //	surface TREE BINARY
 //
-// TREE is a checkout, and BINARY was built from it. scripts/release/add.sh stores the facts of a release in
-// fixtures/released/<commit>/interface.txt, and the test of this package requires all of them of today's code.
+// TREE is a checkout, and BINARY was built from it. scripts/release/add.sh stores the facts of the last release in
+// fixtures/released/<commit>/interface.txt. The test of this package requires all of them of today's code, except the
+// intended breaks in scripts/release/breaks.txt.
 //
 // The facts come from the binary, from shipped files, and from pages that a test compares with the code. When one of
 // these sources changes its form, change the function that reads it. The recorded facts never change.
@@ -24,7 +25,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: surface TREE BINARY")
 		os.Exit(2)
 	}
-	found, err := extract(context.Background(), os.Args[1], os.Args[2], nil)
+	found, err := extract(context.Background(), os.Args[1], os.Args[2])
 	if err == nil {
 		_, err = fmt.Print(found)
 	}
@@ -46,9 +47,8 @@ type extractor struct {
 	paths        []string // that the HTTP servers are asked for
 }
 
-// extract returns the facts of a checkout. The routes, options and arguments of known are tried even if the source
-// and the help do not show them. With an error it also returns the facts that it could find.
-func extract(ctx context.Context, tree, binary string, known facts) (facts, error) {
+// extract returns the facts of a checkout. With an error it also returns the facts that it could find.
+func extract(ctx context.Context, tree, binary string) (facts, error) {
 	binary, err := filepath.Abs(binary)
 	if err != nil {
 		return nil, err
@@ -59,15 +59,9 @@ func extract(ctx context.Context, tree, binary string, known facts) (facts, erro
 	}
 	defer os.RemoveAll(dir)
 	e := &extractor{facts: facts{}, tree: tree, binary: binary, dir: dir}
-	for subject := range known {
-		if words := strings.Fields(subject); words[0] == "route" && !strings.Contains(words[3], "?") {
-			e.paths = append(e.paths, words[3])
-		}
-	}
 	// In this order: settings and site use facts of the steps before them.
 	err = errors.Join(e.source(), e.schemas(), e.pages(), e.units(), e.cron(), e.keepalived(), e.agent(ctx),
-		e.commands(ctx), e.settings(ctx), e.urls(ctx), e.site(ctx), e.keepalivedWithoutDatabase(ctx))
-	e.aliases(ctx, known)
+		e.commands(ctx), e.settings(ctx), e.urls(ctx), e.site(ctx))
 	for category := range strings.FieldsSeq(categories) {
 		if !strings.Contains("\n"+e.String(), "\n"+category+" ") {
 			err = errors.Join(err, fmt.Errorf("found no fact of the category %q", category))

@@ -1,0 +1,15 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The service reports the end of the problem that the release has reported, and does not report that problem again.
+func resumeService(s *site) {
+	before := string(s.read("events"))
+	s.serveUntil("recovery", "")
+	require.NotContains(s.t, strings.TrimPrefix(string(s.read("events")), before), "failure")
+	s.requireMoments("share", s.last("unshipped"))
+}
