@@ -80,7 +80,7 @@ func TestTheLinksOfThePagesWorkInThePackage(t *testing.T) {
 
 // releasedReferences are in the messages, stored findings and example files of earlier releases.
 const releasedReferences = `docs/README.md docs/containers.md docs/monitoring.md
-"Split brain" in docs/operations.md, "Transactions left in the repository" in failover.md, under "Findings",
+"Transactions left in the repository" in failover.md, under "Findings",
 "Damage after a pack" in the manual, "The newest entry is damaged" in the manual, "A damaged header" in the manual,
 "The repository is lost" in the manual, "ZEO has truncated Data.fs" in the manual`
 
@@ -117,9 +117,7 @@ func TestEveryPageAndSectionThatAFileNamesExists(t *testing.T) {
 			if m[2] != "" {
 				where = readPage(t, "../../docs/"+m[2])
 			}
-			isForwarded := m[2] == "operations.md" && strings.Contains(where, "["+section+"](")
-			isHeading := strings.Contains(where, "# "+section+"\n")
-			assert.True(t, isHeading || isForwarded, "%s names %s", file, m[0])
+			assert.True(t, strings.Contains(where, "# "+section+"\n"), "%s names %s", file, m[0])
 		}
 	}
 }

@@ -86,7 +86,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.storage }} has {{ $value }} masters"
-          description: Stop the ZEO server on all masters but one, then see "Split brain" in docs/operations.md.
+          description: >-
+            Stop the ZEO server on all masters but one, then see
+            "Split brain: both were promoted" in docs/troubleshooting-hosts.md.
 
       # The two below need the job zodbrepl, which reads GET /metrics of watch --http and backup --live --http.
       - alert: ZodbreplStandbyUnhealthy
