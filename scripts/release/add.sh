@@ -45,4 +45,4 @@ earlier=(fixtures/released/*/interface.txt)
 mv "$partial/$release" fixtures/released/
 rm -f "${earlier[@]}"
 sed -i '/^$/,$d' scripts/release/breaks.txt # its explanation ends at the first empty line
-echo "added $target; next: commit it with the other changes, and raise the version in cmd/zodbrepl/version.go above $version"
+echo "added $target; next: commit all changes, and raise the version in cmd/zodbrepl/version.go above $version"

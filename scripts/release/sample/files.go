@@ -5,11 +5,15 @@ import (
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/stretchr/testify/require"
 )
 
 // writeArchive stores a directory in a tar file, which keeps what git does not: empty directories, modes and times.
@@ -49,6 +53,44 @@ func writeArchive(path, dir string) error {
 		return err
 	}
 	return os.WriteFile(path, b.Bytes(), 0o644)
+}
+
+// load fills the site with a scenario in the sample directory of a release.
+func (s *site) load(dir, name string) {
+	doc, err := os.ReadFile(filepath.Join(dir, name+expectedExt))
+	require.NoError(s.t, err)
+	require.NoError(s.t, json.Unmarshal(doc, &s.expected))
+	s.extract(filepath.Join(dir, name+archiveExt))
+}
+
+// extract unpacks an archive into the site. An upgrade leaves a site on its disk, so the records get the id of
+// this disk.
+func (s *site) extract(path string) {
+	t, dir, disk := s.t, s.dir, s.diskID()
+	f, err := os.Open(path)
+	require.NoError(t, err)
+	defer f.Close()
+	compressed, err := gzip.NewReader(f)
+	require.NoError(t, err)
+	for archive := tar.NewReader(compressed); ; {
+		header, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		require.NoError(t, err)
+		name, info := filepath.Join(dir, header.Name), header.FileInfo()
+		if info.IsDir() {
+			require.NoError(t, os.Mkdir(name, info.Mode()))
+			continue
+		}
+		content, err := io.ReadAll(archive)
+		require.NoError(t, err)
+		if s.Disk != "" {
+			content = bytes.ReplaceAll(content, []byte(s.Disk), []byte(disk))
+		}
+		require.NoError(t, os.WriteFile(name, content, info.Mode()))
+		require.NoError(t, os.Chtimes(name, header.ModTime, header.ModTime))
+	}
 }
 
 // hashFiles returns the SHA-256 of the wanted files below a directory, by their relative paths.

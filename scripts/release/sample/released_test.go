@@ -1,12 +1,6 @@
 package main
 
 import (
-	"archive/tar"
-	"bytes"
-	"compress/gzip"
-	"encoding/json"
-	"errors"
-	"io"
 	"maps"
 	"os"
 	"path/filepath"
@@ -74,43 +68,10 @@ func forEachSample(t *testing.T, inPlace bool, pick func(check) func(*site)) {
 // openSample returns a copy of a scenario in the sample directory of a release.
 func openSample(t *testing.T, dir, name string, inPlace bool) *site {
 	s := newSite(t, binary, t.TempDir(), inPlace)
-	doc, err := os.ReadFile(filepath.Join(dir, name+expectedExt))
-	require.NoError(t, err)
-	require.NoError(t, json.Unmarshal(doc, &s.expected))
+	s.load(dir, name)
 	s.version = versionOf(t, filepath.Dir(dir))
 	s.clock = s.MadeAt.Add(time.Hour)
-	s.extract(filepath.Join(dir, name+archiveExt))
 	return s
-}
-
-// extract unpacks an archive into the site. An upgrade leaves a site on its disk, so the records get the id of
-// this disk.
-func (s *site) extract(path string) {
-	t, dir, disk := s.t, s.dir, s.diskID()
-	f, err := os.Open(path)
-	require.NoError(t, err)
-	defer f.Close()
-	compressed, err := gzip.NewReader(f)
-	require.NoError(t, err)
-	for archive := tar.NewReader(compressed); ; {
-		header, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			return
-		}
-		require.NoError(t, err)
-		name, info := filepath.Join(dir, header.Name), header.FileInfo()
-		if info.IsDir() {
-			require.NoError(t, os.Mkdir(name, info.Mode()))
-			continue
-		}
-		content, err := io.ReadAll(archive)
-		require.NoError(t, err)
-		if s.Disk != "" {
-			content = bytes.ReplaceAll(content, []byte(s.Disk), []byte(disk))
-		}
-		require.NoError(t, os.WriteFile(name, content, info.Mode()))
-		require.NoError(t, os.Chtimes(name, header.ModTime, header.ModTime))
-	}
 }
 
 func TestSamplesAreAsTheirReleasesWroteThem(t *testing.T) {
