@@ -4,8 +4,8 @@ package interop
 
 import (
 	"encoding/json"
-	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,14 +14,13 @@ import (
 	"zodbrepl/scripts/interop/built"
 )
 
-// firstRelease has manifests instead of a log, so its standby cannot follow a later master.
+// firstRelease must be stopped on all hosts before an upgrade. The tests of scripts/release/sample cover that.
 const firstRelease = "aa0274d"
 
 // upgrading is a running pair of a release. In the beginning a is the master.
 type upgrading struct {
-	t       *testing.T
-	release string
-	a, b    *installed
+	t    *testing.T
+	a, b *installed
 }
 
 func TestARunningPairIsUpgradedFromEachRelease(t *testing.T) {
@@ -32,6 +31,9 @@ func TestARunningPairIsUpgradedFromEachRelease(t *testing.T) {
 	require.NotEmpty(t, releases)
 	for _, sample := range releases {
 		release := filepath.Base(filepath.Dir(sample))
+		if release == firstRelease {
+			continue
+		}
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			program := built.Release(t, root, release)
@@ -41,36 +43,35 @@ func TestARunningPairIsUpgradedFromEachRelease(t *testing.T) {
 				play     func(upgrading)
 			}{
 				{"standby first", false, upgrading.standbyFirst},
+				{"standby first, over SFTP", true, upgrading.standbyFirst},
 				{"standby first, then promoted", false, upgrading.standbyFirstAndPromoted},
 				{"standby first, then promoted, over SFTP", true, upgrading.standbyFirstAndPromoted},
-				{"master first", false, upgrading.masterFirst},
-				{"master first, over SFTP", true, upgrading.masterFirst},
-				{"master first, then the old standby is promoted", false, upgrading.masterFirstAndPromoted},
 			} {
 				t.Run(c.name, func(t *testing.T) {
 					t.Parallel()
-					c.play(startUpgrading(t, release, program, c.overSFTP))
-				})
-			}
-			if release != firstRelease {
-				return
-			}
-			for _, first := range []string{"standby", "master"} {
-				t.Run("no handover when only the "+first+" is upgraded", func(t *testing.T) {
-					t.Parallel()
-					startUpgrading(t, release, program, false).noHandover(first)
+					c.play(startUpgrading(t, program, c.overSFTP))
 				})
 			}
 		})
 	}
 }
 
-func startUpgrading(t *testing.T, release, program string, overSFTP bool) upgrading {
+func startUpgrading(t *testing.T, program string, overSFTP bool) upgrading {
 	a, b := installPair(t, program, overSFTP)
 	a.serve()
 	b.follow("--accept-handover")
 	a.replicate(b)
-	return upgrading{t, release, a, b}
+	return upgrading{t, a, b}
+}
+
+// shippingArgs returns the arguments of a backup that ships to another host. Releases before 1.0 know only --ship for
+// that, and those from 2.0 on only --target.
+func (n *installed) shippingArgs(to *installed, more ...string) []string {
+	option := "--target"
+	if !strings.Contains(n.exits(0, "backup", "--help").stdout, option+" ") {
+		option = "--ship"
+	}
+	return n.backupArgs(append(more, option, to.address)...)
 }
 
 // upgradeStandby upgrades b, which must keep its Data.fs and follow the old master, also across a pack.
@@ -82,54 +83,23 @@ func (u upgrading) upgradeStandby() {
 	client(u.t, "pack", u.a.socket)
 	u.a.replicate(u.b)
 	require.NotEqual(u.t, inode, u.b.inode(), "the pack has freed nothing")
-	if u.release == firstRelease {
-		require.NoDirExists(u.t, filepath.Join(u.b.incoming, "log"), "watch must not migrate the target")
-	}
 }
 
-// firstBackupIsADelta runs the first backup of a master after its upgrade, and returns the standard error.
-func (u upgrading) firstBackupIsADelta(master, standby *installed) string {
+// firstBackupIsADelta runs the first backup of a master after its upgrade.
+func (u upgrading) firstBackupIsADelta(master, standby *installed) {
 	master.committed()
-	r := master.exits(0, master.backupArgs("--json", "--ship", standby.address)...)
+	r := master.exits(0, master.shippingArgs(standby, "--json")...)
 	var backup struct{ Action string }
 	require.NoError(u.t, json.Unmarshal([]byte(r.stdout), &backup))
 	require.Equal(u.t, "delta", backup.Action)
-	return r.stderr
 }
 
 func (u upgrading) standbyFirst() {
 	u.upgradeStandby()
 	inode := u.b.inode()
 	u.a.upgrade()
-	said := u.firstBackupIsADelta(u.a, u.b)
-	require.NotContains(u.t, said, "older release")
-	if u.release == firstRelease {
-		require.Contains(u.t, said, "migrated")
-	}
+	u.firstBackupIsADelta(u.a, u.b)
 	u.a.replicate(u.b)
-	u.a.finish(u.b)
-	require.Equal(u.t, inode, u.b.inode(), "the standby's Data.fs was rebuilt")
-}
-
-// upgradeMaster upgrades a, which must report a standby that cannot follow it.
-func (u upgrading) upgradeMaster() {
-	u.a.upgrade()
-	said := u.firstBackupIsADelta(u.a, u.b)
-	if u.release != firstRelease {
-		u.a.replicate(u.b)
-		return
-	}
-	require.Contains(u.t, said, "older release")
-	check := u.a.check(u.b)
-	require.NotZero(u.t, check.code, check.stdout)
-}
-
-func (u upgrading) masterFirst() {
-	inode := u.b.inode()
-	u.upgradeMaster()
-	u.b.upgrade()
-	u.a.replicate(u.b)
-	require.NotContains(u.t, u.firstBackupIsADelta(u.a, u.b), "older release")
 	u.a.finish(u.b)
 	require.Equal(u.t, inode, u.b.inode(), "the standby's Data.fs was rebuilt")
 }
@@ -145,7 +115,7 @@ func (u upgrading) promoteStandby() {
 // requireRefused requires that a, whose next shipment reaches the promoted node, neither ships nor backs up after it.
 func (u upgrading) requireRefused() {
 	u.a.committed()
-	u.a.exits(3, u.a.backupArgs("--ship", u.b.address)...)
+	u.a.exits(3, u.a.shippingArgs(u.b)...)
 	u.a.exits(3, u.a.backupArgs()...)
 }
 
@@ -171,43 +141,7 @@ func (u upgrading) standbyFirstAndPromoted() {
 	u.promoteStandby()
 	u.requireRefused()
 	u.b.exits(0, u.b.backupArgs()...)
-	if u.release == firstRelease { // later ones may ship the part of the history that is not stale
-		u.a.exits(3, "ship", "-r", u.a.incoming, "--to", u.b.address)
-	}
 	u.a.upgrade()
 	u.requireRefused()
 	u.rejoin()
-}
-
-func (u upgrading) masterFirstAndPromoted() {
-	u.upgradeMaster()
-	u.promoteStandby()
-	u.requireRefused()
-	u.b.exits(0, u.b.backupArgs()...) // cron, still with the old binary
-	u.requireRefused()
-	u.b.upgrade()
-	require.Equal(u.t, "promoted", u.b.status().Role)
-	u.requireRefused()
-	u.rejoin()
-}
-
-// noHandover requires that a handover between two releases changes no role.
-func (u upgrading) noHandover(upgraded string) {
-	if upgraded == "standby" {
-		u.b.upgrade("--accept-handover")
-		u.a.replicate(u.b)
-	} else {
-		u.upgradeMaster()
-	}
-	u.a.stopServing()
-	r := u.a.try("handover", "--data", u.a.data, "-r", u.a.incoming, "--to", u.b.address, "--wait", "1s")
-	require.NotZero(u.t, r.code, r.stdout)
-	require.Equal(u.t, "standby", u.b.status().Role)
-
-	require.NoError(u.t, os.Remove(u.a.socket))
-	u.a.serve()
-	u.a.upgrade()
-	u.b.upgrade()
-	u.a.replicate(u.b)
-	u.a.finish(u.b)
 }

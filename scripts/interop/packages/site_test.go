@@ -160,18 +160,18 @@ func (p *pair) readme() []runbook.Step {
 	return runbook.Steps(p.t, root+"/README.md", "A pair of hosts in ten minutes")
 }
 
-// releasedReadme returns the same steps as the last release had them, with its separate units.
-func (p *pair) releasedReadme() []runbook.Step {
+// releasedReadme returns the same steps as a release had them.
+func (p *pair) releasedReadme(release string) []runbook.Step {
 	page := filepath.Join(p.t.TempDir(), "README.md")
-	text := output(p.t, exec.Command("git", "-C", root, "show", lastRelease+":README.md"))
+	text := output(p.t, exec.Command("git", "-C", root, "show", release+":README.md"))
 	require.NoError(p.t, os.WriteFile(page, []byte(text), 0o644))
 	return runbook.Steps(p.t, page, "A pair of hosts in ten minutes")
 }
 
-// setUpAsReleased follows that README up to the promotion. Unlike init --start, its steps do not wait for a backup.
-func (p *pair) setUpAsReleased() {
+// setUpAsReleased follows that README up to the promotion. The steps for separate units do not wait for a backup.
+func (p *pair) setUpAsReleased(release string) {
 	p.t.Helper()
-	steps := p.releasedReadme()
+	steps := p.releasedReadme(release)
 	standby := slices.IndexFunc(steps, func(s runbook.Step) bool { return s.Host == p.bms2.Name })
 	p.follow(steps[:standby]...)
 	p.until(p.bms1, "test -e /mnt/zodb/log/00001-0000000001")

@@ -15,8 +15,11 @@ import (
 )
 
 const (
-	lastRelease = "c4ba9896"
-	lastVersion = "zodbrepl 1.1.0,"
+	lastRelease = "cbb7f2e6"
+	lastVersion = "zodbrepl 1.2.0,"
+
+	// separateUnits is a release whose README sets a pair up without the service.
+	separateUnits = "c4ba9896"
 )
 
 // upgrade installs the packages that the last release has built, and then those in made.
@@ -29,8 +32,8 @@ func upgrade(t *testing.T, made string) {
 	t.Run("rpm", func(t *testing.T) {
 		p := newPair(t, old, "/mnt/old", made, "/mnt/dist")
 		require.Contains(t, p.sh(p.bms1, rpm+"-i ../old/"+rpmFile+"; zodbrepl --version"), lastVersion)
-		p.follow(p.releasedReadme()[1:3]...)
-		requireRestarted(p, p.bms1, "zodbrepl-live@main", func() { p.sh(p.bms1, rpm+"-U "+rpmFile) })
+		p.follow(p.releasedReadme(lastRelease)[1])
+		requireRestarted(p, p.bms1, service, func() { p.sh(p.bms1, rpm+"-U "+rpmFile) })
 		require.Contains(t, p.sh(p.bms1, "zodbrepl --version"), version)
 	})
 	t.Run("pip", func(t *testing.T) {
@@ -49,34 +52,31 @@ func upgrade(t *testing.T, made string) {
 func upgradePair(t *testing.T, old, made, version string) {
 	p := newPair(t, old, "/mnt/old", made, "/mnt/dist")
 	p.dist = "/mnt/old"
-	p.setUpAsReleased()
+	p.setUpAsReleased(lastRelease)
 	p.replicates()
 	p.sh(p.bms2, "systemctl preset zodbrepl-backup.timer; rm -r /var/backups/zodb")
 
 	p.dist = "/mnt/dist"
-	for _, host := range []struct {
-		*machine.Machine
-		unit string
-	}{{p.bms2, "zodbrepl-watch@main"}, {p.bms1, "zodbrepl-live@main"}} {
-		require.Contains(t, p.sh(host.Machine, "zodbrepl --version"), lastVersion)
-		p.up = []*machine.Machine{host.Machine}
-		requireRestarted(p, host.Machine, host.unit, func() {
+	for _, m := range []*machine.Machine{p.bms2, p.bms1} {
+		require.Contains(t, p.sh(m, "zodbrepl --version"), lastVersion)
+		p.up = []*machine.Machine{m}
+		requireRestarted(p, m, service, func() {
 			p.follow(runbook.Steps(t, root+"/docs/upgrade.md", "Upgrade")...)
 		})
-		require.Contains(t, p.sh(host.Machine, "zodbrepl --version"), version)
+		require.Contains(t, p.sh(m, "zodbrepl --version"), version)
 		p.replicates()
 	}
 
-	require.Equal(t, "enabled disabled active inactive", p.units("zodbrepl-watch@main"))
+	require.Equal(t, "enabled disabled active inactive", p.units(service))
 	p.sh(p.bms2, "test ! -e /var/backups/zodb")
 	require.Equal(t, "1", p.sh(p.bms1, "ls /mnt/zodb/*.fsz | wc -l"), "the upgrade needs no full backup")
 	p.sh(p.bms1, "runuser -u zope -- zodbrepl verify")
 }
 
-// convert sets a pair up as the README of the last release did, and moves both hosts to the service.
+// convert sets a pair up with separate units, and moves both hosts to the service.
 func convert(t *testing.T, made string) {
 	p := newPair(t, made, "/mnt/dist")
-	p.setUpAsReleased()
+	p.setUpAsReleased(separateUnits)
 	p.sh(p.bms1, "systemctl enable --now zodbrepl-drill.timer zodbrepl-prune.timer")
 	p.replicates()
 	const policy = "grep -E 'keep|prune' /etc/zodbrepl/zodbrepl.yaml"
