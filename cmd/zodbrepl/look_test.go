@@ -65,8 +65,8 @@ func TestAConfiguredSiteIsLookedIntoLiveAndFromEachCopy(t *testing.T) {
 	require.Contains(t, s.run(2, "dump /docs/a.pdf -o out"), "exists already")
 	require.Contains(t, s.run(1, "ls /docs/a.pdf --at now"), before)
 	require.Contains(t, s.run(1, "dump /docs/b.pdf -o out"), `"a.pdf"`)
-	require.Contains(t, s.run(2, "du --since last tuesday"), "--since 'last tuesday'")
-	require.Contains(t, s.run(2, "du --since yesterday 14:00"), "--since 'yesterday 14:00'")
+	require.Contains(t, s.run(2, "du --since last tuesday"), "a value with spaces needs quotes")
+	require.Contains(t, s.run(2, "du --since yesterday 14:00"), "may belong to the value of --since")
 
 	require.NoError(t, os.RemoveAll("repo"))
 	require.NotContains(t, s.run(0, "ls /docs --scratch missing"), "a.pdf")
@@ -154,7 +154,7 @@ func TestTheCommandForAnItemOfARenamedFolderExportsThatItem(t *testing.T) {
 	require.Contains(t, s.run(2, "dump /old/a.pdf -o repo"), "in the repository itself")
 }
 
-func TestATerminalGetsContentFirstAndLoginsInPlaceOfUUIDs(t *testing.T) {
+func TestAResultHasContentFirstAndLoginsInPlaceOfUUIDs(t *testing.T) {
 	const id = "0123456789abcdef0123456789abcdef"
 	const site, tree, users, source, logins filestorage.OID = 10, 11, 12, 13, 14
 	s := newContentSite(t, "directory")
@@ -165,7 +165,6 @@ func TestATerminalGetsContentFirstAndLoginsInPlaceOfUUIDs(t *testing.T) {
 		graphtest.Item(source, "_userid_to_login", logins), graphtest.SmallTree(logins, id, "anna"))
 	require.NoError(t, err)
 
-	require.Regexp(t, `(?s)\nacl_users .*\nwelcome .* Plone `+id+`\n.*has the login anna\n`, s.run(0, "ls /Plone"))
 	require.NoError(t, checkJSON("ls", []byte(s.run(0, "ls /Plone --json"))))
 	for line, want := range map[string]string{
 		"ls /Plone":                     `(?s)\nwelcome .* Plone anna.*\nacl_users `,
@@ -178,5 +177,6 @@ func TestATerminalGetsContentFirstAndLoginsInPlaceOfUUIDs(t *testing.T) {
 		require.Zero(t, code, text)
 		require.Regexp(t, want, text)
 		require.NotContains(t, text, id)
+		require.Regexp(t, want, s.run(0, line+" -f "+s.data), "in a pipe")
 	}
 }

@@ -56,9 +56,9 @@ func TestTheChangesOfAPeriodHaveCommandsThatWork(t *testing.T) {
 	require.Regexp(t, `(?s)\n  moved from .*\n  changed and moved from /docs/page `, s.run(0, "ls --since "+last))
 }
 
-func TestAMistakenCommandLineAboutContentGetsTheRightOne(t *testing.T) {
+func TestAMistakenCommandLineAboutContentIsRefused(t *testing.T) {
 	s := newContentSite(t, "directory")
-	require.Contains(t, s.run(2, "dump /docs/page page.html"), "zodbrepl dump -o page.html /docs/page")
+	require.Contains(t, s.run(2, "dump /docs/page page.html"), "dump takes [PATH]")
 }
 
 func TestAPeriodWithoutTransactionsHasAClearAnswer(t *testing.T) {

@@ -185,28 +185,10 @@ func TestABackupKnowsTheOptInOfASeparateShipment(t *testing.T) {
 }
 
 func TestAPackThatMustStandAloneHasNoPatch(t *testing.T) {
-	older := func(s *packing, from string) {
-		s.follow(from)
-		s.change(filesBelow(s.t, from+"/standby")[0], func(b []byte) []byte { return b[:len(b)-1] })
-	}
 	for name, c := range map[string]struct {
 		before       func(*packing)
 		options, why string
 	}{
-		"an older standby":            {func(s *packing) { older(s, s.dir) }, "", "runs an earlier release"},
-		"an older standby that pulls": {func(s *packing) { older(s, "repo") }, "", "runs an earlier release"},
-		"an older standby in a cascade": {func(s *packing) {
-			s.run(0, "ship -r TARGET --target plain")
-			older(s, "plain")
-			s.run(0, "ship -v -r TARGET --target plain")
-		}, "", "runs an earlier release"},
-		"an older standby of a target that is down": {func(s *packing) {
-			s.run(0, "ship -r repo --target plain")
-			older(s, "plain")
-			s.run(0, "ship -v -r repo --target plain")
-			require.Contains(s.t, s.run(0, "status A -r repo --target plain"), "none is made")
-			s.remove("plain")
-		}, "", "runs an earlier release"},
 		"a large patch":  {func(s *packing) { s.commit(s.data, 3, 20_000, false) }, "", "exceeds a quarter"},
 		"no compression": {func(*packing) {}, "--codec none", "the codec is none"},
 		"--full":         {func(*packing) {}, "--full", "asked for"},

@@ -104,7 +104,7 @@ func TestARecoveryInPlaceUndoesTheLastCommitsAndTheStandbyRejoins(t *testing.T) 
 			require.Regexp(t, `(?s)^to undo: 2 transactions.*/docs/page .*\nrecovered `, report)
 			require.Regexp(t, `\*\.zec.*\n.* on b: zodbrepl rejoin\n$`, report)
 			s.requireUndone()
-			require.Contains(t, s.run(0, "rejoin"+asStandby), "only here: 1 transaction")
+			require.Contains(t, s.run(0, "rejoin"+asStandby), "removed from Data.fs: 1 transaction")
 			require.Contains(t, s.run(0, "rejoin"+asStandby), "nothing to do")
 			s.requireFollowing()
 			s.run(0, "check")
@@ -396,7 +396,7 @@ func TestTheServicesKeepRunningThroughARecoveryInPlace(t *testing.T) {
 
 	require.Contains(t, master.must("recover", "--in-place", "--at", good.String()), "on bms2: zodbrepl rejoin")
 	report := standby.must("rejoin")
-	require.Contains(t, report, "only here: 1 transaction")
+	require.Contains(t, report, "removed from Data.fs: 1 transaction")
 	require.NotContains(t, report, "zodbrepl watch")
 	goOn()
 

@@ -230,7 +230,8 @@ func TestKeepalivedLosesNoCommitOfAnOrderlyStop(t *testing.T) {
 	commit(t, master, 2)
 	said, _ = a.call(0, "STOP")
 	require.Contains(t, said, "the last backup failed; its transactions are only on this node")
-	require.Contains(t, good(t, "rejoin", "--data", master, "--from", share), "only here: 2 transactions")
+	require.Contains(t, good(t, "rejoin", "--data", master, "--from", share),
+		"removed from Data.fs: 2 transactions")
 }
 
 // Of two that were promoted without knowing of each other, the one whose promotion the repository has is started

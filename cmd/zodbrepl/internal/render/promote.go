@@ -22,8 +22,8 @@ func IsUnusualPromotion(r standby.PromoteResult) bool {
 // those for abandoned transactions, or is "".
 func PrintUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, rescue string) {
 	old := cmp.Or(r.Replaced, "the old master")
-	plain.Fprintf(w, "%s promoted: this host is the master now, with the transactions up to %s\n", r.Data,
-		ui.LocalTIDTime(r.LastTID))
+	plain.Fprintf(w, "%s promoted: this host is the master now, in epoch %d, with the transactions up to %s\n",
+		r.Data, r.Epoch, ui.LocalTIDTime(r.LastTID))
 	if r.Newest == nil && r.Replaced != "" {
 		plain.Fprintf(w, "warning: %s had been promoted before, and this host replaces it; anything committed on "+
 			"%[1]s is missing here\n", old)
