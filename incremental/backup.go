@@ -156,7 +156,7 @@ func (r *run) observe(ctx context.Context) (seen observation, err error) {
 	}
 	seen.mayInherit = slices.ContainsFunc(r.dir.Findings.All(), damagereport.IsForwarded)
 	// Findings about earlier masters are left out.
-	r.dir.Findings.For(finding.Master{Epoch: seen.tip.head.Epoch, Data: r.Node.Path})
+	r.dir.Findings.For(ctx, finding.Master{Epoch: seen.tip.head.Epoch, Data: r.Node.Path})
 	if err := r.findServer(ctx, &seen, seen.tip.last); err != nil {
 		return seen, err
 	}

@@ -104,7 +104,7 @@ type BackupResult struct {
 // newRun checks and completes the options, and locks the repository.
 func newRun(ctx context.Context, o BackupOptions) (r *run, err error) {
 	r = &run{BackupOptions: o}
-	if err := r.prepare(); err != nil {
+	if err := r.prepare(ctx); err != nil {
 		return nil, err
 	}
 	if r.dir, err = locked.Open(ctx, r.Repository, r.live, r.Log); err != nil {
@@ -123,7 +123,7 @@ func newRun(ctx context.Context, o BackupOptions) (r *run, err error) {
 	return r, nil
 }
 
-func (r *run) prepare() error {
+func (r *run) prepare(ctx context.Context) error {
 	asked, err := codec.ByName(r.Codec)
 	if err != nil {
 		return fault.New(fault.Usage, "codec").Because(err)
@@ -151,13 +151,13 @@ func (r *run) prepare() error {
 	}
 	if r.Now != nil {
 		r.now = r.Now()
-	} else if r.now, err = clock.Now(); err != nil {
-		return err
+	} else {
+		r.now = clock.Now(ctx)
 	}
 	if r.path, err = ResolveData(r.Data); err != nil {
 		return err
 	}
-	if r.Node.Host, err = nodename.Get(); err != nil {
+	if r.Node.Host, err = nodename.Get(ctx); err != nil {
 		return err
 	}
 	r.Node.Host, r.Node.Path = history.Printable(r.Node.Host), history.Printable(r.path)

@@ -157,7 +157,7 @@ func (r *run) openHeadless(ctx context.Context, last repository.Increment) sourc
 func (r *run) findServer(ctx context.Context, seen *observation, last *repository.Increment) (err error) {
 	var known filestorage.KnownFile
 	if last != nil {
-		known = repository.SourceOf(*last.Entry, r.path)
+		known = repository.SourceOf(ctx, *last.Entry, r.path)
 	}
 	if seen.server, err = filestorage.FindServer(ctx, r.live, known); err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/testing/testkit"
 )
 
@@ -325,21 +326,15 @@ func TestStampsGrowWhateverTheClockDoes(t *testing.T) {
 	w.whole()
 }
 
-func TestTheEnvironmentSetsTheClock(t *testing.T) {
+func TestTheClockOfTheContextNamesTheFile(t *testing.T) {
 	w := newWorld(t)
 	w.grow(1)
-	t.Setenv("ZODBREPL_NOW", "2031-02-03T04:05:06.7+01:00")
+	now := time.Date(2031, 2, 3, 4, 5, 6, 7e8, time.FixedZone("", 3600))
 	o := w.options()
 	o.Now = nil
-	res, err := Backup(t.Context(), o)
+	res, err := Backup(clock.With(t.Context(), clock.Stopped(now)), o)
 	require.NoError(t, err)
 	require.Equal(t, "2031-02-03-03-05-06.fsz", res.File)
-
-	before := snapshot(t, w.repo)
-	t.Setenv("ZODBREPL_NOW", "tomorrow")
-	_, err = Backup(t.Context(), o)
-	require.EqualError(t, err, `environment variable ZODBREPL_NOW: "tomorrow" is not an RFC 3339 time`)
-	require.Equal(t, before, snapshot(t, w.repo))
 }
 
 func TestWhenThereIsNoLaterStampNothingIsWritten(t *testing.T) {

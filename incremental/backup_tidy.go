@@ -315,7 +315,7 @@ func (t *tidying) explainReturn(ctx context.Context) {
 	if len(t.listing.NewestFiles()) == 0 {
 		if t.isChainElsewhere(ctx) {
 			t.broken = "the newest chain is only on a target"
-			t.hasReturned = !auditstate.Used{Data: t.Data}.Had(auditstate.OfOwn(t.Repository))
+			t.hasReturned = !auditstate.Used{Data: t.Data}.Had(ctx, auditstate.OfOwn(t.Repository))
 		}
 		return
 	}

@@ -98,7 +98,7 @@ func (r *run) settle(ctx context.Context, at *tip, src source) error {
 // noteEmptied makes check warn if a log is about to begin where this host has had one.
 func (r *run) noteEmptied(ctx context.Context) error {
 	used := auditstate.Used{Data: r.Data}
-	if !used.Had(auditstate.OfOwn(r.Repository)) {
+	if !used.Had(ctx, auditstate.OfOwn(r.Repository)) {
 		return nil
 	}
 	r.Log.Info("the repository had backups, and has no log now: a new one begins", "repository", r.Repository)

@@ -23,6 +23,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
 )
@@ -233,7 +234,7 @@ func limitedBackup(t *testing.T, n uint64, o BackupOptions) (failed bool) {
 	// none does.
 	cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"),
 		fmt.Sprintf("LIMITED_BACKUP=%d", n), "LIMITED_DATA="+o.Data, "LIMITED_REPOSITORY="+string(o.Repository),
-		"LIMITED_CODEC="+o.Codec, "ZODBREPL_NOW="+o.Now().Format(time.RFC3339))
+		"LIMITED_CODEC="+o.Codec, "LIMITED_NOW="+o.Now().Format(time.RFC3339))
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	if bytes.Contains(out, []byte("went well")) {
@@ -251,9 +252,11 @@ func TestTheProcessOfALimitedBackup(t *testing.T) {
 	if err != nil {
 		return // it is for limitedBackup
 	}
+	now, err := time.Parse(time.RFC3339, os.Getenv("LIMITED_NOW"))
+	require.NoError(t, err)
 	signal.Ignore(unix.SIGXFSZ)
 	require.NoError(t, unix.Setrlimit(unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: n, Max: n}))
-	_, err = Backup(t.Context(), BackupOptions{Data: os.Getenv("LIMITED_DATA"),
+	_, err = Backup(t.Context(), BackupOptions{Data: os.Getenv("LIMITED_DATA"), Now: clock.Stopped(now),
 		Repository: backend.Dir(os.Getenv("LIMITED_REPOSITORY")),
 		Codec:      os.Getenv("LIMITED_CODEC")})
 	if err == nil {

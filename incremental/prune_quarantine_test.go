@@ -190,7 +190,7 @@ func TestTheNamesAloneShowThatNothingIsOld(t *testing.T) {
 
 func TestADirectoryInQuarantineStaysWhileItIsRead(t *testing.T) {
 	w, dir, old := begunAnew(t)
-	lease := repository.NewLease(backend.Dir(w.repo.Path(dir)), old...)
+	lease := repository.NewLease(t.Context(), backend.Dir(w.repo.Path(dir)), old...)
 	defer lease.Release()
 	lease.Renew(t.Context())
 	_, err := w.prunedAfter(w.repo, w.repo, 91)

@@ -54,7 +54,7 @@ func TestAFailedReadMakesAPruneRemoveNoMore(t *testing.T) {
 			require.NoError(t, err)
 		},
 		"a lease": func(t *testing.T, repo backend.Dir, incs chains) {
-			lease := repository.NewLease(repo, incs[1])
+			lease := repository.NewLease(t.Context(), repo, incs[1])
 			lease.Renew(t.Context())
 			t.Cleanup(lease.Release)
 		},

@@ -246,7 +246,7 @@ func TestWeakness_TwoRunsAtOnce(t *testing.T) {
 		}
 	}
 	w.whole()
-	lock, err := repository.Lock(w.repo)
+	lock, err := repository.Lock(ctx, w.repo)
 	require.NoError(t, err, "the lock is free again")
 	require.NoError(t, lock.Close())
 }
@@ -254,13 +254,13 @@ func TestWeakness_TwoRunsAtOnce(t *testing.T) {
 func TestTheLockOfAKilledRunNamesNobody(t *testing.T) {
 	w := newWorld(t)
 	writeFile(t, w.repo.Path(layout.LockName), "4711\n")
-	lock, err := repository.Lock(w.repo)
+	lock, err := repository.Lock(t.Context(), w.repo)
 	require.NoError(t, err)
-	_, err = repository.Lock(w.repo)
+	_, err = repository.Lock(t.Context(), w.repo)
 	require.ErrorIs(t, err, fault.Busy)
 	require.NotContains(t, err.Error(), "4711")
 	lock.Announce()
-	_, err = repository.Lock(w.repo)
+	_, err = repository.Lock(t.Context(), w.repo)
 	require.ErrorContains(t, err, fmt.Sprint(os.Getpid()))
 	require.NoError(t, lock.Close())
 }

@@ -56,11 +56,8 @@ func Drill(ctx context.Context, o DrillOptions) (res repository.Drill, err error
 	if err := backend.RequireUnsealed(o.Place); err != nil {
 		return res, err
 	}
-	if res.Started, err = clock.Now(); err != nil {
-		return res, err
-	}
-	res.Started = res.Started.UTC().Truncate(time.Second)
-	if res.Host, err = nodename.Get(); err != nil {
+	res.Started = clock.Now(ctx).UTC().Truncate(time.Second)
+	if res.Host, err = nodename.Get(ctx); err != nil {
 		return res, err
 	}
 	log, err := repository.ReadLog(o.Place).Listing(ctx)

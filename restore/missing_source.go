@@ -58,7 +58,7 @@ func SourceFor(ctx context.Context, data string, all []backend.Source, log *slog
 		return nil, fault.New(nil, "%s is missing, and only an encrypted target has the newest backup", data).
 			Because(err).Keeping("nothing was written").Remedy("give the path of recovery.key with --key")
 	}
-	if err := cmp.Or(refuseOld(ctx, data, best.Upto), checkWriter(best, data, all[0], log)); err != nil {
+	if err := cmp.Or(refuseOld(ctx, data, best.Upto), checkWriter(ctx, best, data, all[0], log)); err != nil {
 		return nil, err
 	}
 	if own := used[0]; own.Source.String() == all[0].String() &&
@@ -72,8 +72,8 @@ func SourceFor(ctx context.Context, data string, all []backend.Source, log *slog
 }
 
 // checkWriter refuses to make a second master of one name while the first is known to run.
-func checkWriter(c *catalog.Copy, data string, own backend.Source, log *slog.Logger) error {
-	name, err := nodename.Get()
+func checkWriter(ctx context.Context, c *catalog.Copy, data string, own backend.Source, log *slog.Logger) error {
+	name, err := nodename.Get(ctx)
 	path, perr := incremental.ResolveData(data)
 	if err = cmp.Or(err, perr); err != nil || c.Writer.Host == "" {
 		return err

@@ -210,7 +210,7 @@ func (r *recovery) stream(ctx context.Context) error {
 // A crash before "extended" leaves the earlier recovery followed by a part of the appended bytes, which were verified
 // before. FileStorage truncates it to whole transactions, and the next recovery resumes from there.
 func (r *recovery) file(ctx context.Context) (err error) {
-	if err := r.refuseOutput(); err != nil {
+	if err := r.refuseOutput(ctx); err != nil {
 		return err
 	}
 	if err := r.refuseBlobDirectory(); err != nil {
@@ -257,7 +257,7 @@ func lockOutput(output string) (release func() error, err error) {
 	return release, nil
 }
 
-func (r *recovery) refuseOutput() error {
+func (r *recovery) refuseOutput(ctx context.Context) error {
 	if err := durable.MustBeMounted(r.Output); err != nil {
 		return err
 	}
@@ -281,7 +281,7 @@ func (r *recovery) refuseOutput() error {
 			Keeping("nothing was written").
 			Remedy("recover to another directory")
 	}
-	st, ok, err := node.ReadState(r.Output)
+	st, ok, err := node.ReadState(ctx, r.Output)
 	if err != nil || !ok || st.Role == node.Promoted {
 		return err
 	}

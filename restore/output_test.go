@@ -418,7 +418,7 @@ func (r *recoveries) writeState(data string, role node.Role) {
 	require.NoError(r.T, err)
 	st := node.State{Lineage: first.Entry.Lineage, Role: role, Zeros: zeros,
 		Applied: node.Applied{Boundary: first.Boundary(), Time: time.Now()}}
-	require.NoError(r.T, st.Identify(data))
+	require.NoError(r.T, st.Identify(context.Background(), data))
 	require.NoError(r.T, st.Write(data))
 }
 

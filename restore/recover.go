@@ -149,7 +149,7 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	r.lease = repository.NewLease(o.Source, r.increments...)
+	r.lease = repository.NewLease(ctx, o.Source, r.increments...)
 	defer r.lease.Release()
 	if !r.plan.IsNewest() && !o.DryRun {
 		r.lease.Renew(ctx)

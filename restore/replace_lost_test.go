@@ -2,6 +2,7 @@ package restore_test
 
 import (
 	"bytes"
+	"context"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -263,10 +264,10 @@ func TestASpareThatMayHaveCommitsOfAReplacedMasterIsKeptOnce(t *testing.T) {
 
 // asNode makes a backup as the promoted node, if Data.fs has a state.
 func (s *blobSite) asNode(o *incremental.BackupOptions) {
-	st, ok, err := node.ReadState(o.Data)
+	st, ok, err := node.ReadState(context.Background(), o.Data)
 	require.NoError(s.T, err)
 	if ok {
-		o.Node = st.View("")
+		o.Node = st.View(context.Background(), "")
 		o.Zeros = st.Zeros
 	}
 }

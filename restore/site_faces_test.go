@@ -122,7 +122,7 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 	var levels []triage.Level
 	var all strings.Builder
 	for _, f := range v.Findings {
-		require.NotEmpty(s.t, f.Next, "%s: %s", h.name, f.Text)
+		require.NotEmpty(s.t, f.Next.String(), "%s: %s", h.name, f.Text)
 		require.NotContains(s.t, f.Text, rolledBack, "nothing does that to %s", h.name)
 		levels = append(levels, f.Level)
 		all.WriteString(f.Text + "\n")
@@ -161,7 +161,7 @@ func (s *site) requirePage(of monitor.Site, now time.Time) {
 	}
 	for _, f := range of.Findings {
 		shown = append(shown, f.Text)
-		for _, step := range strings.Split(f.Next, "\n") {
+		for _, step := range strings.Split(f.Next.String(), "\n") {
 			shown = append(shown, `<p class="next">`+step+"</p>")
 		}
 	}

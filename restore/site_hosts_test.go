@@ -187,7 +187,7 @@ func calmly(f func()) {
 // state returns what a host's state file says; the zero State when there is none.
 func (s *site) state(h *siteHost) node.State {
 	return reread(s, h, "state", func() node.State {
-		st, _, err := node.ReadState(h.data)
+		st, _, err := node.ReadState(context.Background(), h.data)
 		require.NoError(s.t, err)
 		return st
 	}, node.StatePath(h.data))

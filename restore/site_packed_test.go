@@ -53,8 +53,8 @@ func TestCheckAdvisesNoRecoveryAfterPacksThatLeaveNoSharedTransaction(t *testing
 		require.Contains(t, fault.Next(err), "each standby must then rejoin")
 		f := s.onlyFinding(a)
 		require.Contains(t, f.Text, sharesNothing)
-		require.Equal(t, fault.Next(err), f.Next)
-		require.NotContains(t, f.Next, "zodbrepl recover")
+		require.Equal(t, fault.Next(err), f.Next.String())
+		require.NotContains(t, f.Next.String(), "zodbrepl recover")
 	}
 	_, err := s.backup(a, func(o *incremental.BackupOptions) { o.Replaced = true })
 	require.NoError(t, err, "as check has advised")

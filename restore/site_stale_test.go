@@ -116,6 +116,6 @@ func TestCheckAdvisesNoRecoveryForTheCommitsOfASecondMaster(t *testing.T) {
 	v := status.Check(monitor.Limits{Age: time.Hour, Lag: time.Hour}, s.clock)
 	require.Equal(t, triage.Critical, v.Level)
 	for _, f := range v.Findings {
-		require.NotContains(t, f.Next, "zodbrepl recover", f.Text)
+		require.NotContains(t, f.Next.String(), "zodbrepl recover", f.Text)
 	}
 }

@@ -75,7 +75,7 @@ func (r *recovery) rescue(ctx context.Context, damage error) error {
 		r.chain = files // otherwise its lists verify the blobs
 	}
 	r.res.Output, r.res.Chain, r.res.Increments = r.Output, files[0].Stamp, nil
-	r.lease = repository.NewLease(r.Source, files...)
+	r.lease = repository.NewLease(ctx, r.Source, files...)
 	defer r.lease.Release()
 	if err := r.file(ctx); err != nil {
 		return err

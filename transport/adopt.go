@@ -16,18 +16,17 @@ import (
 )
 
 // A host or path continues the history of another one in one of two ways. An adoption writes on in the same epoch. A
-// take-over is a promotion, and begins the next epoch. Adopt and TakeOver each lead to the way that works.
+// take-over is a promotion, and begins the next epoch. Adopt leads to the way that works.
 //
-// Scripts pass either option on every run, also on a master that has been replaced since. So Adopt promotes only with
-// evidence that Data.fs is not that of such a master, and TakeOver never adopts an epoch back.
+// Scripts pass the option on every run, also on a master that has been replaced since. So Adopt promotes only with
+// evidence that Data.fs is not that of such a master.
 
-// chooseWay returns the options with TakeOver set for a promotion, or else Adopt for an adoption. Before an adoption
-// it updates the log of the repository.
+// chooseWay returns the options with takesOver set for a promotion. Before an adoption it updates the log of the
+// repository.
 func (o ContinueOptions) chooseWay(ctx context.Context) (ContinueOptions, error) {
-	if !o.Adopt && !o.TakeOver || o.TakeOver && o.isNewHost(ctx) {
+	if !o.Adopt {
 		return o, nil
 	}
-	o.TakeOver = false
 
 	log := repository.ReadLog(o.Repository)
 	own := log.Sight(ctx, history.Line{}, hints.Own(ctx, o.Repository).Log)
@@ -39,13 +38,6 @@ func (o ContinueOptions) chooseWay(ctx context.Context) (ContinueOptions, error)
 	if hasLog && permits(history.Judge(history.Backup, history.View{Log: own, Node: self})) {
 		return o, nil
 	}
-	if !o.Adopt {
-		isFormer, err := continuity.HasMovedFrom(ctx, log, own, self.Host, self.Path)
-		if isFormer || err != nil {
-			return o, err
-		}
-		o.Adopt = true
-	}
 
 	copies := o
 	if hasLog { // then an adoption waits for no target
@@ -56,7 +48,7 @@ func (o ContinueOptions) chooseWay(ctx context.Context) (ContinueOptions, error)
 	switch {
 	case newest == nil:
 	case unread == nil && newest.needsPromotion(ctx, o):
-		o.TakeOver = true
+		o.takesOver = true
 	case hasLog:
 		return o, o.updateCopied(ctx, own, newest)
 	}
@@ -82,7 +74,7 @@ func (p *past) readProvenance(ctx context.Context, data string) (of provenance, 
 	}
 	defer closer.Close()
 
-	of.isUnused = auditstate.Used{Data: data}.IsNewHost(true)
+	of.isUnused = auditstate.Used{Data: data}.IsNewHost(ctx, true)
 	_, isSigned := continuity.SignedEpoch(f, p.zeros)
 	of.isRecovered = of.isUnused && isSigned
 	if newest := p.sight.Epochs[len(p.sight.Epochs)-1]; newest.Kind.Closes() {
@@ -119,7 +111,7 @@ func (p *past) needsPromotion(ctx context.Context, o ContinueOptions) bool {
 func (o ContinueOptions) replacesLostHost(ctx context.Context) bool {
 	files, err := o.Repository.List(ctx, "")
 	hasBackups := slices.ContainsFunc(files, func(e fs.DirEntry) bool { return repository.IsOfIncrement(e.Name()) })
-	isAutomatic := auditstate.Used{Data: o.Data}.IsNewHost(false)
+	isAutomatic := auditstate.Used{Data: o.Data}.IsNewHost(ctx, false)
 	return err == nil && !hasBackups && !isAutomatic
 }
 
@@ -138,7 +130,7 @@ func (o ContinueOptions) updateCopied(ctx context.Context, own history.Sight, fr
 		return err
 	}
 
-	lock, err := repository.Lock(o.Repository)
+	lock, err := repository.Lock(ctx, o.Repository)
 	if err != nil {
 		return err
 	}

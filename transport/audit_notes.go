@@ -73,7 +73,7 @@ func (a *auditNotes) noteUsed(ctx context.Context, writer history.Epoch) {
 		return
 	}
 	_, _ = a.withUsed(ctx, writer, func(used auditstate.Used, of auditstate.Of) bool {
-		used.NoteTarget(of)
+		used.NoteTarget(ctx, of)
 		return true
 	})
 }
@@ -88,7 +88,9 @@ func (a *auditNotes) noteEmptied(ctx context.Context, hint *hints.Hint, writer h
 		return nil
 	}
 	defer func() { a.isEmptyNoted = err == nil }()
-	isUsed, unknown := a.withUsed(ctx, writer, auditstate.Used.Had)
+	isUsed, unknown := a.withUsed(ctx, writer, func(used auditstate.Used, of auditstate.Of) bool {
+		return used.Had(ctx, of)
+	})
 	if isUsed = isUsed || unknown != nil; !isUsed && !a.hadBackups { // it is new
 		return nil
 	}

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/transport/encrypted"
 )
@@ -50,7 +51,8 @@ func requireVerified(t *testing.T, where string) {
 
 // shipAsCommand ships as zodbrepl ship does.
 func (m *master) shipAsCommand(to string) error {
-	_, err := Ship(m.t.Context(), ShipOptions{Repository: m.repo, Targets: []string{to}, Findings: true})
+	_, err := Ship(clock.With(m.t.Context(), m.clock), ShipOptions{Repository: m.repo, Targets: []string{to},
+		Findings: true})
 	return err
 }
 
@@ -112,7 +114,7 @@ func TestAnIdleShipmentToABucketNotices(t *testing.T) {
 func TestAQuietBucketIsListedOnceAnHour(t *testing.T) {
 	m, s := standard(t), s3test.Start(t)
 	m.settle(s.URL("site"))
-	t.Setenv("ZODBREPL_NOW", time.Now().Add(61*time.Minute).UTC().Format(time.RFC3339))
+	m.clock = clock.Stopped(time.Now().Add(61 * time.Minute))
 	for _, isListed := range []bool{true, false} {
 		s.Reset()
 		require.NoError(t, m.shipAsCommand(s.URL("site")))

@@ -23,7 +23,7 @@ import (
 //	"renamed"   the log; perhaps continued.tmp, empty
 func (o ContinueOptions) copyLog(ctx context.Context, from *past) error {
 	repo := o.Repository
-	lock, err := repository.Lock(repo)
+	lock, err := repository.Lock(ctx, repo)
 	if err != nil {
 		return err
 	}
@@ -84,8 +84,8 @@ func (o ContinueOptions) copyNames(ctx context.Context, from *past) error {
 func (o ContinueOptions) planLog(ctx context.Context, from *past) ([]*history.Entry, []history.Range, error) {
 	own, used := auditstate.OfOwn(o.Repository), auditstate.Used{Data: o.Data}
 	entries, absent, err := o.readLog(ctx, from)
-	isNew := from.isNewHost && used.IsNewHost(o.TakeOver || o.Adopt)
-	hasMoved := o.Adopt && !from.isFromHere(from.newest.Entry) && !used.Had(own)
+	isNew := from.isNewHost && used.IsNewHost(ctx, o.Adopt)
+	hasMoved := o.Adopt && !from.isFromHere(from.newest.Entry) && !used.Had(ctx, own)
 	if err != nil || isNew || hasMoved {
 		return entries, absent, err
 	}
@@ -93,7 +93,8 @@ func (o ContinueOptions) planLog(ctx context.Context, from *past) ([]*history.En
 	isAbsent := history.Listing{Pruned: absent}.Removed
 	isLost := func(e *history.Entry) bool { return from.isOwn(e) && isAbsent(e.Name) && !was.Removed(e.Name) }
 	isThere := func(e *history.Entry) bool { return e.Data != nil && !isAbsent(e.Name) }
-	hasLostAll := !slices.ContainsFunc(entries, isThere) && used.Had(own) // also if another master has written since
+	hasLostAll := !slices.ContainsFunc(entries, isThere) &&
+		used.Had(ctx, own) // also if another master has written since
 	if err == nil && (hasLostAll || slices.ContainsFunc(entries, isLost)) {
 		err = used.NoteEmptied(ctx, o.Repository)
 		crashpoint.At(ctx, "emptied")

@@ -27,7 +27,7 @@ import (
 //	"entry continued"   some new entries, without their data and without the mark in pruned/
 func (o ContinueOptions) continueReturned(ctx context.Context) error {
 	used := auditstate.Used{Data: o.Data}
-	first := used.FirstOfLastDisk(o.Repository)
+	first := used.FirstOfLastDisk(ctx, o.Repository)
 	if first == (history.Name{}) {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (o ContinueOptions) continueReturned(ctx context.Context) error {
 		return err
 	}
 
-	lock, err := repository.Lock(o.Repository)
+	lock, err := repository.Lock(ctx, o.Repository)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (o ContinueOptions) extendLog(ctx context.Context, own history.Sight, from 
 	if err := o.copyNames(ctx, from); err != nil {
 		return err
 	}
-	auditstate.Used{Data: o.Data}.NoteDisk(repo, from.head().Next())
+	auditstate.Used{Data: o.Data}.NoteDisk(ctx, repo, from.head().Next())
 	_ = auditstate.OfOwn(repo).NoteChain(ctx, log, head) // else the next audit does
 
 	before := head.Name

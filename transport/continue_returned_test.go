@@ -15,7 +15,7 @@ import (
 func TestARepositoryLeavesAndReturnsAcrossPacks(t *testing.T) {
 	eachKind(t, "that remove the last backed-up transaction", func(m *master, target, readable string) {
 		repo, shelf := string(m.repo), m.t.TempDir()
-		auditstate.Used{Data: m.g.Path()}.NoteRepository(m.repo)
+		auditstate.Used{Data: m.g.Path()}.NoteRepository(t.Context(), m.repo)
 		run := func() {
 			_, err := m.run(target)
 			require.NoError(m.t, err)

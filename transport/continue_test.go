@@ -149,7 +149,7 @@ func TestAStaleMasterWithoutARepositoryContinuesNothing(t *testing.T) {
 			require.Empty(t, tree(t, string(m.repo)))
 		}
 		if o := m.continuing(dir); lacks {
-			o.TakeOver = true
+			o.takesOver = true
 			_, err = Continue(t.Context(), o)
 			require.ErrorIs(t, err, fault.Diverged)
 		}

@@ -60,7 +60,7 @@ func (d *damageReporter) forward(ctx context.Context, hint *hints.Hint, newest h
 	found, unread := damagereport.Site{Repository: d.route.repo, Newest: head.Entry, Tidy: d.route.repo}.Find(ctx)
 	found = d.dropEcho(ctx, head, found)
 	summary := damagereport.Summary(found)
-	elsewhere := damagereport.ElsewhereOf(found, d.route.target, head.Epoch)
+	elsewhere := damagereport.ElsewhereOf(ctx, found, d.route.target, head.Epoch)
 	version := elsewhere.Version(found)
 	isKnown := state.isKnown || summary == "" && state.wasFresh
 	isCurrent := isKnown && hints.ForwardedVersion(*hint) == version

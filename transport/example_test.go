@@ -14,7 +14,7 @@ import (
 )
 
 // A place is the same interface on this host and on another one. This one is a local directory.
-func ExampleOpenWith() {
+func ExampleOpen() {
 	dir, err := os.MkdirTemp("", "repository")
 	if err != nil {
 		fmt.Println(err)

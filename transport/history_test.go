@@ -107,7 +107,7 @@ func TestAPromotionThatCannotBeRecordedIsStillARefusal(t *testing.T) {
 	other := m.twin()
 	other.promote()
 	other.ship(dir)
-	lock, err := repository.Lock(m.repo)
+	lock, err := repository.Lock(t.Context(), m.repo)
 	require.NoError(t, err)
 	err = m.refuses(dir, fault.Refused)
 	require.ErrorContains(t, err, "could not be recorded")

@@ -69,7 +69,7 @@ func (w sweeper) removeDead(ctx context.Context, dir string, entries []fs.DirEnt
 	}
 	for name, written := range files {
 		ours := strings.HasSuffix(name, "."+w.route.source()+durable.TempSuffix)
-		age := clock.FileAge(written, newest)
+		age := clock.FileAge(ctx, written, newest)
 		old := strings.HasSuffix(name, durable.TempSuffix) && age > staleAfter &&
 			(dir == history.Dir || repository.StampOf(name) != "")
 		if !ours && !old && !backend.IsCreateTemp(name) && !backend.IsOldProbe(name, age) {

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/transport/encrypted"
 )
@@ -74,7 +75,7 @@ func TestLocksAreExtendedOnceAWeek(t *testing.T) {
 	})
 	want = append(want, "site/zodbrepl.locked") // its earlier version, for the test of the times
 	require.ElementsMatch(t, want, m.extendedBy(s, to))
-	t.Setenv("ZODBREPL_NOW", "2080-01-01T00:00:00Z")
+	m.clock = clock.Stopped(time.Date(2080, 1, 1, 0, 0, 0, 0, time.UTC))
 	require.Empty(t, m.extendedBy(s, to))
 }
 

@@ -28,11 +28,12 @@ import (
 
 // master is a database that grows, and its repository.
 type master struct {
-	t    *testing.T
-	g    *fixtures.Grower
-	rng  *rand.Rand
-	repo backend.Dir
-	now  time.Time
+	t     *testing.T
+	g     *fixtures.Grower
+	rng   *rand.Rand
+	repo  backend.Dir
+	now   time.Time
+	clock func() time.Time // of shipAsCommand
 
 	node  history.Node  // by the state that a promoted node has
 	zeros history.Zeros // of the same

@@ -17,7 +17,7 @@ import (
 func (s *shipment) change(ctx context.Context, f func(now history.Sight) error) error {
 	s.mine.Lock()
 	defer s.mine.Unlock()
-	lock, err := repository.Lock(s.Repository)
+	lock, err := repository.Lock(ctx, s.Repository)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 //   - A repository without a log continues the history of the targets: see Continue.
 //   - So does one whose disk has been away while the backups went on.
 //   - The repository of a host that is the master again gets the newest chain from a target that is a plain directory.
-//   - With Adopt or TakeOver, the backup continues the history of another host or path, if need be in a new epoch.
+//   - With Adopt, the backup continues the history of another host or path, if need be in a new epoch.
 //
 // It reads no target when the repository has a log that reaches the epoch of this node, and has been neither away
 // nor moved.
@@ -38,7 +38,7 @@ func Prepare(ctx context.Context, c ContinueOptions, o incremental.BackupOptions
 			return err
 		}
 	}
-	if c.TakeOver {
+	if c.takesOver {
 		return c.takeOver(ctx, o)
 	}
 	if err := c.continueReturned(ctx); err != nil {

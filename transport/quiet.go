@@ -15,10 +15,8 @@ func (s *shipment) readNews(ctx context.Context) error {
 	if !s.route().storesObjects() {
 		return nil
 	}
-	now, err := clock.Now()
-	if err == nil {
-		s.news, err = repository.ReadNews(ctx, s.target, now)
-	}
+	var err error
+	s.news, err = repository.ReadNews(ctx, s.target, clock.Now(ctx))
 	s.isQuiet = s.news.Confirms(s.hint.News)
 	if !s.isQuiet {
 		s.hint.News = repository.News{}

@@ -45,7 +45,7 @@ func reportUnlogged(ctx context.Context, o ShipOptions) {
 	}
 	// A backup may be publishing it. The lock is tried last, since that turns away a backup which starts just then.
 	last := c.Newest().Last()
-	if last.Entry == nil && !catalog.IsJournal(last) && repository.TryLock(o.Repository) == nil {
+	if last.Entry == nil && !catalog.IsJournal(last) && repository.TryLock(ctx, o.Repository) == nil {
 		o.Log.Warn("the newest increment has no entry, so it is not shipped: it is of repozo, or of a killed backup",
 			"repository", o.Repository, "increment", last.File, "next",
 			fault.Stepf("run %s, then ship again", fault.Run("backup")))

@@ -44,7 +44,7 @@ func (s *shipment) send(ctx context.Context, name history.Name) (all bool, err e
 	for end == nil {
 		var batch []history.Record
 		batch, end = s.gather(ctx, name, last)
-		reading.follow(s.Repository, batch)
+		reading.follow(ctx, s.Repository, batch)
 		n, err := s.sendFiles(ctx, batch)
 		if errors.Is(err, errUnsendable) {
 			end = func() (bool, error) { return false, s.lack(ctx, batch[n].Name, err) }
@@ -77,11 +77,11 @@ type chainLease struct {
 }
 
 // follow moves the lease to the chain of a batch. A full is the first of its batch.
-func (l *chainLease) follow(repo backend.Dir, batch []history.Record) {
+func (l *chainLease) follow(ctx context.Context, repo backend.Dir, batch []history.Record) {
 	for _, r := range batch {
 		if inc, err := repository.IncrementOf(r); err == nil && r.Data.Chain != l.chain {
 			l.Release()
-			l.Lease, l.chain = repository.NewLease(repo, inc), r.Data.Chain
+			l.Lease, l.chain = repository.NewLease(ctx, repo, inc), r.Data.Chain
 		}
 	}
 }
@@ -155,7 +155,7 @@ func (s *shipment) createAll(ctx context.Context, batch []history.Record) {
 			if err != nil || !won {
 				return creation{err, there, batch[i:]}
 			}
-			s.hint.Log = s.hint.Log.After(r)
+			s.hint.Log = s.hint.Log.After(ctx, r)
 			if r.Kind == history.Full {
 				s.audit.noteChain(ctx, s.log, s.hint.Log.Head)
 			}

@@ -67,7 +67,7 @@ type shipment struct {
 func (s *shipment) ship(ctx context.Context) error {
 	// Lock the target against other runs of this host, and open it.
 	id := hashOf(TargetName(s.where))
-	lock, err := backend.LockFile(s.Repository.Path(hints.ShipLock(TargetName(s.where))), "target "+s.where)
+	lock, err := backend.LockFile(ctx, s.Repository.Path(hints.ShipLock(TargetName(s.where))), "target "+s.where)
 	if err != nil {
 		return err
 	}

@@ -23,8 +23,8 @@ const mostLed = 32
 // longest history of the copies. So a master that returns is a stale one, and can rejoin. A crash leaves in the
 // repository:
 //
-//	the copied log, perhaps closed   the next run with TakeOver makes another promotion: no target has this one
-//	the promoted entry               the next run continues the epoch, with or without TakeOver
+//	the copied log, perhaps closed   the next run with Adopt makes another promotion: no target has this one
+//	the promoted entry               the next run continues the epoch, with or without Adopt
 func (o ContinueOptions) takeOver(ctx context.Context, b incremental.BackupOptions) (incremental.BackupOptions,
 	error) {
 	if _, err := Continue(ctx, o); err != nil {
@@ -57,10 +57,7 @@ func (o ContinueOptions) takeOver(ctx context.Context, b incremental.BackupOptio
 
 // promotion returns the entry with which this host begins the next epoch.
 func (p *past) promotion(ctx context.Context, o ContinueOptions) (*history.Entry, error) {
-	now, err := clock.Now()
-	if err != nil {
-		return nil, err
-	}
+	now := clock.Now(ctx)
 	end, err := p.end(ctx, o)
 	promotion := &history.Promotion{ID: uuid.NewString(), Boundary: &end,
 		NewestStamp: string(repository.StampOf(p.newest.Data.File))}

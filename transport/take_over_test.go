@@ -13,10 +13,10 @@ import (
 	"zodbrepl/internal/sys/crashpoint"
 )
 
-// takeOver is the command backup --take-over.
+// takeOver is the command backup --adopt, where that promotes.
 func (m *master) takeOver(ctx context.Context, target string) error {
 	c := m.continuing(target)
-	c.TakeOver = true
+	c.Adopt, c.takesOver = true, true
 	o, err := Prepare(ctx, c, incremental.BackupOptions{Data: c.Data, Repository: m.repo})
 	if err == nil {
 		_, err = incremental.Backup(ctx, o)

@@ -102,7 +102,7 @@ func addressTable(t *testing.T, hosts []tableHost, lines []string) string {
 	states := map[string]node.State{}
 	for _, step := range [][2]string{{"standby", "watch --once"}, {"promoted", "promote"}} {
 		said(t, 0, step[1]+" -f Data.fs --from first")
-		st, _, err := node.ReadState("Data.fs")
+		st, _, err := node.ReadState(t.Context(), "Data.fs")
 		require.NoError(t, err)
 		st.Source = expand("file://@/f?key=@/state.key")
 		states[step[0]] = st

@@ -194,7 +194,7 @@ func TestAnEmptiedTargetHasNotLostWhatWasPrunedSinceItsAudit(t *testing.T) {
 func TestEachDiskHasItsOwnVerification(t *testing.T) {
 	s := newRotation(t)
 	isVerified := func() bool {
-		return !auditstate.Of{Repository: "repo", Copy: s.dir}.Read(t.Context(), auditstate.Intact).Since.IsZero()
+		return !auditstate.Of{Repository: "repo", Copy: s.dir}.Read(hostContext(t), auditstate.Intact).Since.IsZero()
 	}
 	s.after(1, "backup")
 	s.run(0, "verify")
@@ -208,7 +208,7 @@ func TestEachDiskHasItsOwnVerification(t *testing.T) {
 
 func TestAnExchangeOfDisksIsRepeatedAfterACrash(t *testing.T) {
 	s := newRotation(t)
-	ctx := crashpoint.With(t.Context(), func(point string) {
+	ctx := crashpoint.With(hostContext(t), func(point string) {
 		if point == "disk set aside" {
 			runtime.Goexit()
 		}
@@ -421,7 +421,7 @@ func TestAReturnedRepositoryContinuesWhereverItWasKilled(t *testing.T) {
 	for nth, isKilled := 1, true; isKilled; nth++ {
 		s := newReturnedRepository(t, "targets: ['WRITE']")
 		points := 0
-		ctx := crashpoint.With(t.Context(), func(at string) {
+		ctx := crashpoint.With(hostContext(t), func(at string) {
 			if at == "hole marked" || at == "entry continued" {
 				if points++; points == nth {
 					panic(at)

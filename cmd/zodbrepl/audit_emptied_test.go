@@ -66,7 +66,7 @@ func (s *offsite) acceptLoss(check, warning string) {
 	if !strings.HasPrefix(warning, "repo") && !strings.Contains(said, "repo "+warning) {
 		of.Copy = site.Parse(s.words["TARGET"]).Name
 	}
-	require.NoError(s.t, os.Remove(of.Repository.Path(of.File("healed"))))
+	require.NoError(s.t, os.Remove(of.Repository.Path(of.File(context.Background(), "healed"))))
 }
 
 func TestAnEmptiedRepositoryIsAWarning(t *testing.T) {
@@ -280,9 +280,9 @@ func TestACrashHidesNoEmptiedCopy(t *testing.T) {
 	o := incremental.BackupOptions{Data: s.data, Repository: "repo"}
 	diesAt(t, "emptied", func(ctx context.Context) { _, _ = incremental.Backup(ctx, o) })
 	isNotedFirst("repo")
-	_, err := incremental.Backup(t.Context(), o)
+	_, err := incremental.Backup(hostContext(t), o)
 	require.NoError(t, err)
-	_, _ = transport.Ship(crashpoint.With(t.Context(), func(point string) {
+	_, _ = transport.Ship(crashpoint.With(hostContext(t), func(point string) {
 		if point == "target emptied" {
 			runtime.Goexit()
 		}

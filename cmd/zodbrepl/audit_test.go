@@ -296,7 +296,7 @@ func TestATargetKeepsWhatADamagedCopyMayNeed(t *testing.T) {
 			s.run(0, "backup")
 			s.upload(2, "more")
 			s.run(0, "backup --full")
-			require.NoError(t, finding.Open(t.Context(), "", backend.Dir(damaged)).Add(t.Context(),
+			require.NoError(t, finding.Open(hostContext(t), "", backend.Dir(damaged)).Add(hostContext(t),
 				finding.New(finding.DamagedRepository, finding.Thorough, damaged, errors.New("a wrong byte"))))
 			s.upload(3, "more")
 			require.Contains(t, s.run(0, "backup --full --prune-targets"), "expired backups are kept")

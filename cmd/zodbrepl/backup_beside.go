@@ -28,7 +28,7 @@ func (o *backupOptions) isBeyondLive() bool { return o.full || o.deep || o.repla
 func (b *backup) lockOrLive(ctx context.Context) (lock *backend.Lock, err error) {
 	repo, busy := b.base.Repository, error(nil)
 	err = b.patiently(ctx, func() error {
-		if lock, err = live.Lock(repo); !errors.Is(err, fault.Busy) {
+		if lock, err = live.Lock(ctx, repo); !errors.Is(err, fault.Busy) {
 			return err
 		}
 		isLive, _ := repository.IsLive(repo)

@@ -80,7 +80,7 @@ func TestCommitsReachTheTargetWhileAnotherBackupWritesAndShips(t *testing.T) {
 }
 
 func commitBesideABackup(t *testing.T, s *liveSite) {
-	lock, err := backend.LockFile(filepath.Join("repo", lockfile.Writing), "a long comparison")
+	lock, err := backend.LockFile(t.Context(), filepath.Join("repo", lockfile.Writing), "a long comparison")
 	require.NoError(t, err)
 	s.keepCommitting(6)
 	require.NoError(t, lock.Close())

@@ -22,7 +22,7 @@ func TestARepositoryThatIsLostAsABackupStartsContinuesTheHistoryOfItsTarget(t *t
 	require.NoError(t, os.Mkdir(target, 0o755))
 	backup := []string{"zodbrepl", "backup", "-f", data, "-r", repo, "--target", target}
 	require.NoError(t, grow(data, true, 2, 300, "", false))
-	require.NoError(t, execute(t.Context(), backup, io.Discard, io.Discard))
+	require.NoError(t, execute(hostContext(t), backup, io.Discard, io.Discard))
 	require.NoError(t, grow(data, false, 1, 300, "", false))
 
 	lose := sync.OnceFunc(func() {

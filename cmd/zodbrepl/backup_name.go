@@ -65,9 +65,8 @@ func (b *backup) giveName(ctx context.Context, r incremental.BackupResult) error
 	if !b.name.Given || b.named.Name != "" && !moves {
 		return nil
 	}
-	now, err := clock.Now()
-	host, herr := nodename.Get()
-	switch err = cmp.Or(err, herr); {
+	host, err := nodename.Get(ctx)
+	switch {
 	case r.Damage != nil: // the run fails with it
 		b.base.Log.Warn("no name was given: the backup does not have every commit intact", "moment_name", b.name.Text)
 		return nil
@@ -75,7 +74,7 @@ func (b *backup) giveName(ctx context.Context, r incremental.BackupResult) error
 		err = fault.New(nil, "%s has no transaction", b.Data).Remedy("give the name after the first commit")
 	case err == nil:
 		b.named, err = repository.GiveName(ctx, b.base.Repository, repository.NamedMoment{Name: b.name.Text,
-			TID: r.LastTID, Lineage: r.Lineage, Epoch: r.Epoch, Host: host, Created: now})
+			TID: r.LastTID, Lineage: r.Lineage, Epoch: r.Epoch, Host: host, Created: clock.Now(ctx)})
 	}
 	if err != nil {
 		return fault.New(nil, "cannot give the name %q", b.name.Text).Because(err).Keeping("everything is backed up")

@@ -24,7 +24,7 @@ func TestANameWaitsForTheLocksOfOtherRuns(t *testing.T) {
 	require.NoError(t, err)
 	for _, path := range []string{repo.Path("zodbrepl.live.lock"), repo.Path("zodbrepl.lock"), shipLock[0]} {
 		name := filepath.Base(path)
-		lock, err := backend.LockFile(path, "a test")
+		lock, err := backend.LockFile(t.Context(), path, "a test")
 		require.NoError(t, err)
 		require.Equal(t, 75, backUp("--name", name, "--timeout", "1ms"), name)
 		time.AfterFunc(2*namePause, func() { lock.Close() })

@@ -52,7 +52,7 @@ whatever the result is. FILE has all databases, and its name ends in .prom.`,
 		Use:        site.Observes,
 		Is:         app.ForEach | app.PlugIn,
 		SelectedBy: "data repository target",
-		Settings:   "data repository from targets:target blobs" + app.PlaceSettings + app.LimitSettings,
+		Settings:   nodeSettings,
 		Options:    func() app.Options { return &checkOptions{} },
 	}
 }
@@ -103,10 +103,11 @@ func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 	}
 	var results []render.Checked
 	if err == nil && r.Command != nil {
+		ctx = r.Context(ctx)
 		results, err = checkAll(ctx, r)
 	}
 	if err = r.Fail(ctx, err); o.textfile != "" {
-		if failed := writeTextfile(o.textfile, results, err); err == nil && failed == nil {
+		if failed := writeTextfile(ctx, o.textfile, results, err); err == nil && failed == nil {
 			return 0
 		} else if err == nil {
 			fmt.Fprintln(&failure, "zodbrepl:", fault.Explain(failed))
@@ -163,11 +164,8 @@ func runCheck(ctx context.Context, o *checkOptions, log *slog.Logger) (render.Ch
 }
 
 // writeTextfile writes the metrics of all databases. If the check itself has failed, they are followed by its level.
-func writeTextfile(path string, results []render.Checked, checkErr error) error {
-	now, err := clock.Now()
-	if err != nil {
-		return err
-	}
+func writeTextfile(ctx context.Context, path string, results []render.Checked, checkErr error) error {
+	now := clock.Now(ctx)
 	m := monitor.Metrics{}
 	for _, r := range results {
 		m.SetVerdict(r.Label, r.Verdict, now)
@@ -227,7 +225,7 @@ func printChecked(w io.Writer, level triage.Level, all []render.Checked) {
 		}
 		for _, f := range r.Findings {
 			details = append(details, fmt.Sprintf("%s%s - %s", name, f.Level, text(f.Text)))
-			for _, line := range ui.NextLines(f.Next) {
+			for _, line := range ui.NextLines(f.Next.String()) {
 				details = append(details, text("  next: "+line))
 			}
 		}

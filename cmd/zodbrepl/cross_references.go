@@ -32,7 +32,7 @@ func configuredDatabases(ctx context.Context, c *app.Common) (all []crossref.Dat
 
 		db := crossref.Database{Name: s.Name, Data: site.Absolute(s.Data)}
 		db.IsStandby, db.Err = timeout.Get(ctx, app.Briefly(db.Data), func() (bool, error) {
-			st, _, err := node.ReadState(site.Absolute(s.Data))
+			st, _, err := node.ReadState(ctx, site.Absolute(s.Data))
 			return st.Role == node.Standby, err
 		}, nil)
 		if repo := backend.Dir(s.Repository.Local()); repo != "" {

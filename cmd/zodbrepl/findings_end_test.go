@@ -98,7 +98,7 @@ func TestAVerificationThatFindsDamageEndsTheFailureOfAnEarlierOne(t *testing.T) 
 	s.backup()
 	repo := backend.Dir("repo")
 	killed := finding.New(finding.UnfinishedVerify, finding.Thorough, "repo", io.ErrUnexpectedEOF)
-	require.NoError(t, finding.Open(t.Context(), "", repo).Add(t.Context(), killed))
+	require.NoError(t, finding.Open(hostContext(t), "", repo).Add(hostContext(t), killed))
 	s.dir = "repo"
 	s.damage(`/blobs/../`, flipLast)
 	s.run(4, "verify -r repo")

@@ -16,7 +16,7 @@ func newSiteWithLostMaster(t *testing.T, kind finding.Kind) *nightly {
 	s := newNightly(t, "directory", "targets: [TARGET]")
 	s.nights(2, 2, "backup --full")
 	damage := finding.New(kind, finding.Thorough, s.data, errors.New("it is damaged"))
-	require.NoError(t, finding.Open(t.Context(), s.data, nil).Add(t.Context(), damage))
+	require.NoError(t, finding.Open(hostContext(t), s.data, nil).Add(hostContext(t), damage))
 	s.configure("keep-last: 1\nprune-targets: true\ntargets: [TARGET]") // its successor inherits no longer policy
 	s.run(0, "ship")
 	s.run(0, "ship -r TARGET --target out --all --node-name relay --prune-targets=false")

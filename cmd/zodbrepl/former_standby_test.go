@@ -19,7 +19,7 @@ func newReportedSite(t *testing.T, from, settings string) *nightly {
 
 	record := finding.Open(t.Context(), "b/Data.fs", nil)
 	damage := finding.New(finding.DamagedObjects, finding.Broad, "b/Data.fs", errors.New("it is damaged"))
-	require.NoError(t, record.Add(t.Context(), damage))
+	require.NoError(t, record.Add(hostContext(t), damage))
 	s.run(0, "watch B --once --node-name b --from "+from)
 	require.NoError(t, record.Clear(t.Context(), finding.DamagedObjects, finding.Broad))
 	return s

@@ -64,7 +64,7 @@ func TestTheNextPruneFinishesOneThatDiedWhileItMadeSpace(t *testing.T) {
 		s := newPacking(t, "directory", 1)
 		s.run(0, "backup --full A -r repo --target WRITE")
 
-		ctx := crashpoint.With(t.Context(), func(string) {
+		ctx := crashpoint.With(hostContext(t), func(string) {
 			if removed--; removed == 0 {
 				panic("killed")
 			}

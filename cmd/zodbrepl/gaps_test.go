@@ -182,7 +182,7 @@ func (s *gappy) killBackup(point string) {
 	diesAt(s.t, point, func(ctx context.Context) {
 		r, err := app.NewRequest(ctx, []string{"zodbrepl", "backup"}, io.Discard, io.Discard)
 		require.NoError(s.t, err)
-		require.NoError(s.t, backupAll(ctx, r))
+		require.NoError(s.t, backupAll(r.Context(ctx), r))
 	})
 }
 

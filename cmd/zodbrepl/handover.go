@@ -97,7 +97,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *ui.Console) (any,
 	if o.cancel && o.DryRun {
 		return nil, fault.New(fault.Usage, "handover: --cancel and --dry-run exclude each other")
 	}
-	st, _, err := node.ReadState(o.Data)
+	st, _, err := node.ReadState(ctx, o.Data)
 	if err != nil {
 		return nil, err
 	}
@@ -190,7 +190,7 @@ func offeredAt(ctx context.Context, data string, own backend.Dir, places []site.
 	if err != nil || m.Last.Entry == nil || m.Last.Kind != history.Offered {
 		return none
 	}
-	if st, _, _ := node.ReadState(data); st.Role == node.Promoted && st.Epoch() > m.Epoch() {
+	if st, _, _ := node.ReadState(ctx, data); st.Role == node.Promoted && st.Epoch() > m.Epoch() {
 		return none // it was promoted since
 	}
 	for _, where := range places {

@@ -50,7 +50,7 @@ func TestSIGTERMEndsAHookWithAllItsProcesses(t *testing.T) {
 
 func TestABackupThatFindsAnotherRunAtWorkIsNoFailure(t *testing.T) {
 	data, repo, failed := fixturetest.Copy(t, "blobs-lawn.fs"), t.TempDir(), filepath.Join(t.TempDir(), "failed")
-	lock, err := repository.Lock(backend.Dir(repo))
+	lock, err := repository.Lock(t.Context(), backend.Dir(repo))
 	require.NoError(t, err)
 	defer lock.Close()
 	var out, errs bytes.Buffer

@@ -97,7 +97,7 @@ func runInspect(ctx context.Context, o *inspectOptions, out *ui.Console) error {
 		in.Limit = tailCount
 	}
 	var err error
-	if in.From, in.To, err = o.bounds(out.Logger()); err != nil {
+	if in.From, in.To, err = o.bounds(ctx, out.Logger()); err != nil {
 		return err
 	}
 	for _, s := range o.oids {
@@ -125,9 +125,9 @@ func runInspect(ctx context.Context, o *inspectOptions, out *ui.Console) error {
 }
 
 // bounds returns the first and the last tid that --from and --to select.
-func (o *inspectOptions) bounds(log *slog.Logger) (from, to filestorage.TID, err error) {
-	now, err := app.HostNow()
-	if to = ^to; err == nil && o.since != "" {
+func (o *inspectOptions) bounds(ctx context.Context, log *slog.Logger) (from, to filestorage.TID, err error) {
+	now := app.HostNow(ctx)
+	if to = ^to; o.since != "" {
 		var v moment.Value
 		v, err = app.ParseStart("--from", o.since, now, log)
 		from, _ = v.Span()

@@ -69,7 +69,7 @@ func (s laterSite) files(t *testing.T, command string) map[string]string {
 			command == "ship" && strings.HasSuffix(name, ".tmp") ||
 			command == "watch" && strings.HasPrefix(name, "shipped/standby/")
 	})
-	if st, _, err := node.ReadState(s.Data); err == nil && command == "watch" {
+	if st, _, err := node.ReadState(t.Context(), s.Data); err == nil && command == "watch" {
 		tree["standby/Data.fs.zodbrepl"] = st.Applied.Entry.String()
 	}
 	return tree

@@ -71,7 +71,7 @@ func (q *inquiry) inFile(ctx context.Context) error {
 	if q.Data == "" {
 		return fault.New(fault.Usage, "%s: --repository or --data is required", q.Command)
 	}
-	q.request.Blobs, q.request.IsBlobsGuessed = cmp.Or(q.Blobs, q.blobsOfData()), q.Blobs == ""
+	q.request.Blobs, q.request.IsBlobsGuessed = cmp.Or(q.Blobs, q.blobsOfData(ctx)), q.Blobs == ""
 
 	at, err := q.momentInFile(ctx, q.progress.Out)
 	if err != nil {

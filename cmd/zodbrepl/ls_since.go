@@ -38,7 +38,7 @@ func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	var l period.Listing
 	o.HasOneAttempt = true // rows may have been printed
 	err := o.look(ctx, p.progress, true, func(r browse.Request) error {
-		err := o.refuseFuture(r)
+		err := o.refuseFuture(ctx, r)
 		if err == nil {
 			l, err = period.List(ctx, r, printRows)
 		}
@@ -71,11 +71,8 @@ func withEditsOfMoved(rows []period.ChangedItem) []period.ChangedItem {
 }
 
 // refuseFuture returns an error if --since is a time that has not come yet. A tid may be from a clock that is ahead.
-func (o *objectOptions) refuseFuture(r browse.Request) error {
-	now, err := app.HostNow()
-	if err != nil {
-		return err
-	}
+func (o *objectOptions) refuseFuture(ctx context.Context, r browse.Request) error {
+	now := app.HostNow(ctx)
 	_, notTID := moment.ParseTID(o.since)
 	if notTID == nil || !r.Since.Time().After(now) {
 		return nil

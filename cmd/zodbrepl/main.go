@@ -48,6 +48,13 @@ func main() {
 
 // runUntil returns the exit code. Only here an error becomes one. A signal ends ctx.
 func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	bare, err := app.BareSite()
+	if err != nil {
+		fmt.Fprintln(stderr, "zodbrepl:", err)
+		return fault.ExitCode(err)
+	}
+	ctx = bare.Context(ctx)
+
 	args = app.CommandFirst(args)
 	switch c := app.CommandOf(args); {
 	case c.OwnShortHelp != "":
@@ -74,6 +81,7 @@ func runUntil(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 func execute(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	r, err := app.NewRequest(ctx, args, stdout, stderr)
 	if err == nil && r.Command != nil {
+		ctx = r.Context(ctx)
 		err = r.Command.Run(ctx, r)
 	} else if r.IsService {
 		err = asService(ctx, err)

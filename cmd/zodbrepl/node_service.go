@@ -75,7 +75,7 @@ func (o observed) assessRunning(v *monitor.Verdict, running service.Record) {
 		if r.Command != "serve" {
 			next += ", or replace it by the service, which takes up changes: zodbrepl init --start"
 		}
-		addFinding(v, monitor.Finding{Level: triage.Warning, Next: next,
+		addFinding(v, monitor.Finding{Level: triage.Warning, Next: fault.Text(next),
 			Text: name + " still runs with the earlier value of " + strings.Join(changed, ", ") + " in " + r.Config})
 	}
 }
@@ -98,17 +98,18 @@ func (o observed) changedSettings(r service.Record) (changed []string) {
 // assessService adds why the job of the service does not work, unless the verdict has that problem already.
 func assessService(v *monitor.Verdict, r service.Record, complete func(fault.Command) fault.Command) {
 	p, startWatch := r.Problem, triage.WatchStopped.Next.Map(complete).String()
-	isListed := slices.ContainsFunc(v.Findings, func(f monitor.Finding) bool { return f.Next == p.Next })
+	isListed := slices.ContainsFunc(v.Findings, func(f monitor.Finding) bool { return f.Next.String() == p.Next })
 	isExplained := p.Text == "" || isListed || !p.HasEnded && v.Level > triage.Warning
 
-	if i := slices.IndexFunc(v.Findings, func(f monitor.Finding) bool { return f.Next == startWatch }); i >= 0 {
+	advisesWatch := func(f monitor.Finding) bool { return f.Next.String() == startWatch }
+	if i := slices.IndexFunc(v.Findings, advisesWatch); i >= 0 {
 		switch stopped := &v.Findings[i]; {
 		case r.IsPaused:
-			stopped.Next = "wait for the command that has paused the service"
+			stopped.Next = fault.Text("wait for the command that has paused the service")
 		case p.Text != "":
-			stopped.Next = "solve the other problems; the service then starts watch by itself"
+			stopped.Next = fault.Text("solve the other problems; the service then starts watch by itself")
 		default:
-			stopped.Next = "wait a moment: the service starts watch by itself"
+			stopped.Next = fault.Text("wait a moment: the service starts watch by itself")
 		}
 	}
 	if isExplained {
@@ -116,7 +117,7 @@ func assessService(v *monitor.Verdict, r service.Record, complete func(fault.Com
 	}
 
 	f := monitor.Finding{Level: triage.Critical, Text: "the service has a problem: " + p.Text,
-		Next: cmp.Or(p.Next, "check its log messages")}
+		Next: fault.Text(cmp.Or(p.Next, "check its log messages"))}
 	if p.IsBusy {
 		f.Level = triage.Warning
 	}

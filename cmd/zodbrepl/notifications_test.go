@@ -90,7 +90,7 @@ func TestADeadMansSwitchIsNotifiedAsHealthchecksWantsIt(t *testing.T) {
 	require.Contains(t, body[1], "does not exist\n  nothing was created\n  next: ")
 
 	// The run that is at work notifies of its end. A failure here would be a false alarm.
-	lock, err := repository.Lock(backend.Dir(repo))
+	lock, err := repository.Lock(t.Context(), backend.Dir(repo))
 	require.NoError(t, err)
 	defer lock.Close()
 	code, _ = zodbreplHere("backup", "-f", data, "-r", repo, "--no-blobs", "--ping", r.URL+"/"+secret)

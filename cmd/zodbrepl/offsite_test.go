@@ -93,8 +93,6 @@ func (s *offsite) expand(line string) string {
 
 func (s *offsite) run(code int, line string) string {
 	s.t.Helper()
-	s.t.Setenv("ZODBREPL_NODE_NAME", "") // --node-name sets it for the whole process
-	defer s.t.Setenv("ZODBREPL_NODE_NAME", "")
 	out := said(s.t, code, s.expand(line))
 	s.printed.WriteString(out)
 	return out

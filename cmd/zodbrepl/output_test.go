@@ -21,7 +21,7 @@ import (
 func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 	next := fault.Stepf("first %s\nsecond", "/a\nOK").String()
 	found := []render.Checked{{Verdict: monitor.Verdict{Level: triage.Critical, Summary: "bad\nOK",
-		Findings: []monitor.Finding{{Level: triage.Critical, Text: "bad\nOK", Next: next}}}}}
+		Findings: []monitor.Finding{{Level: triage.Critical, Text: "bad\nOK", Next: fault.Text(next)}}}}}
 	var check, promoted, rejoined strings.Builder
 	printChecked(&check, triage.Critical, found)
 	require.True(t, strings.HasPrefix(check.String(), "ZODBREPL CRITICAL - bad\\x0aOK\nCRITICAL - bad\\x0aOK\n"))

@@ -24,7 +24,7 @@ import (
 
 // ship sends without the audit, which would heal the target.
 func (s *packing) ship() {
-	_, err := transport.Ship(s.t.Context(), transport.ShipOptions{Repository: backend.Dir(site.Absolute("repo")),
+	_, err := transport.Ship(hostContext(s.t), transport.ShipOptions{Repository: backend.Dir(site.Absolute("repo")),
 		Targets: []string{s.words["WRITE"]}})
 	require.NoError(s.t, err)
 }
@@ -187,7 +187,7 @@ func TestPatchesAreRecoveredAndRetainedWithoutTheirEntries(t *testing.T) {
 		}
 		require.True(t, same(t, s.data, "out/Data.fs"), lost)
 		files := s.stored("fsz$")
-		retention.Prune(t.Context(), backend.Dir(s.dir), retention.Options{Keep: retention.Keep{Last: 1},
+		retention.Prune(hostContext(t), backend.Dir(s.dir), retention.Options{Keep: retention.Keep{Last: 1},
 			Orphans: true, IgnoreDamage: true}) // it may refuse
 		require.Equal(t, files, s.stored("fsz$"), lost)
 	}
@@ -216,11 +216,11 @@ func TestAPruneLeavesNoPatchWithoutItsBaseAtAnyPoint(t *testing.T) {
 		catalog.Recent = recent
 		points, o := 0, retention.Options{Keep: retention.Keep{Last: 1}, CutChains: true}
 		s.change(root, flipMiddle)
-		_, err := retention.Prune(t.Context(), target, o)
+		_, err := retention.Prune(hostContext(t), target, o)
 		require.ErrorContains(t, err, filepath.Base(root), "the newest chain is only as good as its base")
 		s.change(root, flipMiddle)
 
-		res, err := retention.Prune(crashpoint.With(t.Context(), func(point string) {
+		res, err := retention.Prune(crashpoint.With(hostContext(t), func(point string) {
 			if point == "marked" {
 				points++
 				require.NotContains(t, s.run(0, "list -r READ"), "problem")

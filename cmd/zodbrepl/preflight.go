@@ -85,7 +85,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 	}
 	var takeOver atomic.Bool
 	p.Shares = func(ctx context.Context, where string) (bool, error) {
-		shares, err := transport.Shares(ctx, asPromoted(st, transport.ContinueOptions{Data: data, Connect: to,
+		shares, err := transport.Shares(ctx, asPromoted(ctx, st, transport.ContinueOptions{Data: data, Connect: to,
 			Repository: backend.Dir(p.Repository)}), where)
 		takeOver.CompareAndSwap(false, errors.Is(err, continuity.ErrOtherMaster))
 		return shares, err

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/polkit"
 	"zodbrepl/incremental/finding/triage"
+	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 )
 
@@ -37,11 +38,11 @@ func execFindings(ctx context.Context, c *app.Common) (found []monitor.Finding) 
 			finding.Text = fmt.Sprintf("exec: %s may start %s", account, unit)
 		case !errors.Is(err, polkit.ErrDenied):
 			finding.Text = fmt.Sprintf("exec: cannot determine whether %s may start %s: %s", account, unit, err)
-			finding.Next = "check that the unit exists, and that D-Bus and polkit are running"
+			finding.Next = fault.Text("check that the unit exists, and that D-Bus and polkit are running")
 		case acceptsHandover:
 			finding.Text = fmt.Sprintf("exec would be denied: %s may not start %s, so a handover to this host would "+
 				"start no ZEO server", account, unit)
-			finding.Next = execRemedy(account, command)
+			finding.Next = fault.Text(execRemedy(account, command))
 		default: // only promote runs the command, and a site may always promote as root
 			finding.Level = triage.OK
 			finding.Text = fmt.Sprintf("exec needs root: %s may not start %s, so run promote as root", account, unit)

@@ -26,7 +26,7 @@ func tryNotifications(ctx context.Context, o *app.Common) (found []monitor.Findi
 	for _, command := range app.NamesWith(app.Pings) {
 		c := *o
 		if err := c.ReadNotifications(command); err != nil {
-			return append(found, monitor.Finding{Level: triage.Critical, Text: err.Error(), Next: fault.Next(err)})
+			return append(found, monitor.Finding{Level: triage.Critical, Text: err.Error(), Next: fault.NextStep(err)})
 		}
 		config := notify.Config{Operation: "check", Version: version, Terminal: true,
 			Webhook: once(cmp.Or(o.Webhook, c.Webhook)), Command: once(cmp.Or(o.Notify, c.Notify)),
@@ -49,7 +49,7 @@ func trialFinding(t notify.Trial, command string, isGiven bool) monitor.Finding 
 	}
 	if t.Err != nil {
 		return monitor.Finding{Level: triage.Critical, Text: receiver + " has failed: " + t.Err.Error(),
-			Next: fault.Next(t.Err)}
+			Next: fault.NextStep(t.Err)}
 	}
 	return monitor.Finding{Level: triage.OK, Text: receiver + " has accepted a test"}
 }

@@ -108,7 +108,7 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 		return nil, err
 	}
 	if from.Name != "" {
-		place, err := o.openSource(from.String(), p.Log)
+		place, err := o.openSource(ctx, from.String(), p.Log)
 		if err != nil {
 			return nil, err
 		}
@@ -170,13 +170,13 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 }
 
 // openSource opens the followed repository. Only a promotion that needs its transactions waits long for a response.
-func (o *promoteOptions) openSource(from string, log *slog.Logger) (backend.Place, error) {
+func (o *promoteOptions) openSource(ctx context.Context, from string, log *slog.Logger) (backend.Place, error) {
 	to, err := o.Connect(log)
 	if err != nil {
 		return nil, err
 	}
 	to.Timeout = app.ShortPatience
-	if st, _, _ := node.ReadState(o.Data); st.Role == node.Standby && !o.noDrain && !o.DryRun {
+	if st, _, _ := node.ReadState(ctx, o.Data); st.Role == node.Standby && !o.noDrain && !o.DryRun {
 		to.Timeout = cmp.Or(o.drainLimit, standby.DefaultDrainLimit)
 	}
 	to.Timeout = cmp.Or(o.outageLimit, to.Timeout)

@@ -64,8 +64,9 @@ func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, f
 	cmd.Args[0], cmd.Dir = "zodbrepl", "/"
 	cmd.Env = slices.DeleteFunc(owner.Environment(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		return strings.HasPrefix(name, app.VariablePrefix) && name != nodename.Variable && name != "ZODBREPL_NOW"
+		return strings.HasPrefix(name, app.VariablePrefix) && name != app.NowVariable
 	})
+	cmd.Env = append(cmd.Env, nodename.Variables(ctx)...)
 	// A session of its own, and a pipe for its messages, keep that account away from root's terminal.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.Credential(), Setsid: true}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

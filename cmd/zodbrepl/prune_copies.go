@@ -92,7 +92,7 @@ func probe(ctx context.Context, c audit.Copy, e audit.Expiry) error {
 // veto returns the retention.Veto of the other copies. Only the master knows them, and may heal them.
 func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog.Logger) retention.Veto {
 	return func(ctx context.Context, goes func(string) bool, last history.Name) (err error) {
-		if _, ok := o.mastersRepository(); !ok {
+		if _, ok := o.mastersRepository(ctx); !ok {
 			return nil
 		}
 		db, isAfterShipment := o.DB, o.origin.Name != ""
@@ -121,14 +121,14 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 }
 
 // mastersRepository returns the repository with the records of the site. ok is false on any host but the master.
-func (o *pruneOptions) mastersRepository() (_ backend.Dir, ok bool) {
+func (o *pruneOptions) mastersRepository(ctx context.Context) (_ backend.Dir, ok bool) {
 	own := o.ownRepository()
 	repo := backend.Dir(own.Local())
 	if repo == "" || own != o.origin && !audit.BacksUpInto(repo) {
 		return "", false
 	}
 	if data := cmp.Or(o.DB.Configured.Data, o.DB.Owner().Configured.Data); data != "" {
-		if st, _, _ := node.ReadState(data); st.Role == node.Standby {
+		if st, _, _ := node.ReadState(ctx, data); st.Role == node.Standby {
 			return "", false
 		}
 	}
@@ -143,7 +143,7 @@ type siteRecords struct {
 
 // OwedFrom implements placement.Site.
 func (s siteRecords) OwedFrom(ctx context.Context) history.Name {
-	repo, ok := s.options.mastersRepository()
+	repo, ok := s.options.mastersRepository(ctx)
 	if !ok {
 		return history.Name{}
 	}
@@ -152,7 +152,7 @@ func (s siteRecords) OwedFrom(ctx context.Context) history.Name {
 
 // Expired implements placement.Site.
 func (s siteRecords) Expired(ctx context.Context) []history.Range {
-	repo, ok := s.options.mastersRepository()
+	repo, ok := s.options.mastersRepository(ctx)
 	if !ok {
 		return nil
 	}
@@ -161,7 +161,7 @@ func (s siteRecords) Expired(ctx context.Context) []history.Range {
 
 // Known implements placement.Site. The copy of another database has nothing in common with the master's copies.
 func (s siteRecords) Known(ctx context.Context) placement.Known {
-	repo, ok := s.options.mastersRepository()
+	repo, ok := s.options.mastersRepository(ctx)
 	records := audit.Records{Of: auditstate.Of{Repository: repo, Copy: s.pruned.String()}}
 	if ok {
 		records.Others = hints.Targets(ctx, repo)

@@ -40,7 +40,7 @@ func TestAChainThatNoRoundHasSeenIsMissed(t *testing.T) {
 			s.configure("targets: ['file://WRITE?keep-last=2']\nkeep-last: 1")
 			var busy []*backend.Lock
 			for _, where := range []string{site.Absolute("repo"), s.dir} {
-				lock, err := auditstate.Of{Repository: "repo", Copy: where}.Lock(t.Context(),
+				lock, err := auditstate.Of{Repository: "repo", Copy: where}.Lock(hostContext(t),
 					string(auditstate.Present))
 				require.NoError(t, err)
 				busy = append(busy, lock)

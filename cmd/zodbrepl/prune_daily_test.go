@@ -97,7 +97,7 @@ func TestOnlyOneOfSeveralBackupsPrunes(t *testing.T) {
 	}
 	backup()
 	backup("--full")
-	lock, err := backend.LockFile(filepath.Join(repo, "zodbrepl.prune.lock"), "prune")
+	lock, err := backend.LockFile(t.Context(), filepath.Join(repo, "zodbrepl.prune.lock"), "prune")
 	require.NoError(t, err)
 	chains := func() int {
 		fulls, err := filepath.Glob(filepath.Join(repo, "*.fsz"))

@@ -101,7 +101,7 @@ func TestDamageInTheDatabaseHoldsNoChainThatBeganAfterIt(t *testing.T) {
 			s.nights(2, 2, "backup --full")
 			before := s.chains("repo")
 			damage := finding.New(finding.DamagedObjects, finding.Broad, s.data, errors.New("it is damaged"))
-			require.NoError(t, finding.Open(t.Context(), s.data, nil).Add(t.Context(), damage))
+			require.NoError(t, finding.Open(hostContext(t), s.data, nil).Add(hostContext(t), damage))
 			s.nights(4, 2, pruning)
 			require.Subset(t, s.chains("repo"), before)
 			require.LessOrEqual(t, len(s.chains("repo")), 4)
@@ -115,7 +115,7 @@ func TestATargetIsToldOfLaterDamage(t *testing.T) {
 	for _, kind := range []finding.Kind{finding.DamagedObjects, finding.DamagedData} {
 		s.nights(2, 2, "backup --full --target WRITE --prune-targets=false")
 		damage := finding.New(kind, finding.Thorough, s.data, errors.New("it is damaged"))
-		require.NoError(t, finding.Open(t.Context(), s.data, nil).Add(t.Context(), damage))
+		require.NoError(t, finding.Open(hostContext(t), s.data, nil).Add(hostContext(t), damage))
 		s.run(0, "ship --target WRITE --prune-targets=false")
 	}
 	require.NoError(t, os.Rename("a", "on another host"))

@@ -63,10 +63,10 @@ func TestALeaseAgesByTheTestClock(t *testing.T) {
 
 	const chain = "2024-03-01-10-00-00"
 	repo := backend.Dir("repo")
-	require.NoError(t, catalog.NewArrival(repo, chain).Renew(t.Context()))
-	lease := repository.NewLease(repo, repository.Increment{Stamp: chain})
+	require.NoError(t, catalog.NewArrival(repo, chain).Renew(hostContext(t)))
+	lease := repository.NewLease(t.Context(), repo, repository.Increment{Stamp: chain})
 	defer lease.Release()
-	lease.Renew(t.Context())
+	lease.Renew(hostContext(t))
 
 	leasesAfterPrune := func(now string) []string {
 		t.Setenv("ZODBREPL_NOW", now)

@@ -178,7 +178,7 @@ func runRecover(ctx context.Context, o *recoverOptions, out *ui.Console) (any, e
 	if err != nil {
 		return nil, err
 	}
-	r, err := o.recovery(out)
+	r, err := o.recovery(ctx, out)
 	if err != nil {
 		return nil, err
 	}
@@ -226,8 +226,8 @@ func (o *recoverOptions) recoverAt(ctx context.Context, at moment.Value, r resto
 }
 
 // recovery returns the options of the recovery, without its source and its moment.
-func (o *recoverOptions) recovery(out *ui.Console) (restore.RecoverOptions, error) {
-	blobs, err := o.BlobsIn(o.Blobs, o.watchedBlobs())
+func (o *recoverOptions) recovery(ctx context.Context, out *ui.Console) (restore.RecoverOptions, error) {
+	blobs, err := o.BlobsIn(o.Blobs, o.watchedBlobs(ctx))
 	if err == nil {
 		err = o.refuseForeignBlobs(blobs.Directory)
 	}

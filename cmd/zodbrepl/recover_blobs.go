@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
@@ -9,11 +10,11 @@ import (
 )
 
 // watchedBlobs returns the blob directory that the output had as a standby, nil if there is none.
-func (o *recoverOptions) watchedBlobs() *node.Blobs {
+func (o *recoverOptions) watchedBlobs(ctx context.Context) *node.Blobs {
 	if o.output == "" {
 		return nil
 	}
-	st, _, _ := node.ReadState(o.output) // the recovery reports a state that cannot be read
+	st, _, _ := node.ReadState(ctx, o.output) // the recovery reports a state that cannot be read
 	return st.Blobs
 }
 

@@ -52,12 +52,12 @@ func (o *recoverOptions) otherUserOf(ctx context.Context, dir string, source bac
 		return slices.ContainsFunc(dirs, func(d string) bool { return site.IsSamePath(d, dir) })
 	}
 	return timeout.Get(ctx, timeout.Limit{Where: timeout.Path(dir), After: app.ShortPatience}, func() (string, error) {
-		isOwn := uses(blobDirectoriesOf(o.output, known))
+		isOwn := uses(blobDirectoriesOf(ctx, o.output, known))
 		for _, data := range paths {
 			if _, err := os.Stat(data); errors.Is(err, fs.ErrNotExist) || site.IsSamePath(data, o.output) {
 				continue
 			}
-			if dirs := blobDirectoriesOf(data, known); uses(dirs) || len(dirs) == 0 && !isOwn {
+			if dirs := blobDirectoriesOf(ctx, data, known); uses(dirs) || len(dirs) == 0 && !isOwn {
 				return data, nil
 			}
 		}
@@ -85,9 +85,9 @@ func dataPaths(ctx context.Context, source backend.Source) (paths []string, _ er
 }
 
 // blobDirectoriesOf returns what the settings, the last backup and the standby's state name for a Data.fs.
-func blobDirectoriesOf(data string, known []site.Settings) []string {
-	dirs := []string{auditstate.Used{Data: data}.BlobDirectory()}
-	if st, _, _ := node.ReadState(data); st.Blobs != nil { // without it the directory is unknown
+func blobDirectoriesOf(ctx context.Context, data string, known []site.Settings) []string {
+	dirs := []string{auditstate.Used{Data: data}.BlobDirectory(ctx)}
+	if st, _, _ := node.ReadState(ctx, data); st.Blobs != nil { // without it the directory is unknown
 		dirs = append(dirs, st.Blobs.Directory)
 	}
 	for _, s := range known {

@@ -25,7 +25,7 @@ const exitLimit = 10 * time.Second
 // runInTurn rejoins when a rollback that is on its way has arrived, and the service has paused.
 func (o *rejoinOptions) runInTurn(ctx context.Context, r rejoin.Options) (res rejoin.Result, err error) {
 	var doubt error
-	st, _, _ := node.ReadState(o.Data) // rejoin reports the error
+	st, _, _ := node.ReadState(ctx, o.Data) // rejoin reports the error
 	if st.Role == node.Standby && backend.RequireUnsealed(r.Source) == nil {
 		if doubt, err = o.awaitRollback(ctx, r.Source, r.Log); err != nil {
 			return res, err
@@ -88,7 +88,7 @@ func (o *rejoinOptions) awaitRollback(ctx context.Context, source backend.Source
 // freeDataFile makes the service or watch release ZODB's lock, where that helps. Otherwise rejoin refuses the holder.
 func (o *rejoinOptions) freeDataFile(ctx context.Context, source backend.Source, log *slog.Logger) (
 	resume func(), err error) {
-	st, _, _ := node.ReadState(o.Data) // rejoin reports the error
+	st, _, _ := node.ReadState(ctx, o.Data) // rejoin reports the error
 	isStandby := st.Role == node.Standby
 	if service.Runs(o.Data) {
 		// On a master only a server has the lock, and the backups of its commits must go on.

@@ -89,7 +89,8 @@ func (o repozoOptions) paths() *app.Common {
 	if o.backup {
 		c.Use, of.Use = site.Ships, site.Ships
 	}
-	c.DB, _ = site.Site{}.Resolve(of) // it has no targets
+	bare, _ := app.BareSite()  // main has refused a wrong one
+	c.DB, _ = bare.Resolve(of) // it has no targets
 	return c
 }
 
@@ -159,7 +160,7 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	a := &auditor.Runner{DB: db, Repo: r.dir, Data: r.file, Blobs: r.blobs, To: transport.Options{Log: r.log}}
 	heals := func(err error) bool { // a full in the place of a lost entry would diverge from the targets
 		if err != nil {
-			a.BackedUp(err)
+			a.BackedUp(ctx, err)
 		}
 		if !auditor.MayBeDamage(err) {
 			return false
@@ -197,7 +198,7 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.BackedUp(nil)
+	a.BackedUp(ctx, nil)
 	defer a.Turn(ctx)
 	switch {
 	case damaged != nil:

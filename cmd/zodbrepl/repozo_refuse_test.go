@@ -26,7 +26,7 @@ func TestRepozoFailsWithOneAndChangesNothing(t *testing.T) {
 	require.NoError(t, err)
 	defer lock.Release()
 	require.NoError(t, os.CopyFS(at("busy"), os.DirFS(fixturetest.Path(t, "repozo/plain"))))
-	busy, err := repository.Lock(backend.Dir(at("busy")))
+	busy, err := repository.Lock(t.Context(), backend.Dir(at("busy")))
 	require.NoError(t, err)
 	defer busy.Close()
 	require.NoError(t, os.CopyFS(at("rotten"), os.DirFS(fixturetest.Path(t, "repozo/plain"))))

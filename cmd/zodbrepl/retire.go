@@ -147,7 +147,7 @@ func (d retiring) apply(ctx context.Context, p retire.Plan) error {
 	if d.Data == "" || len(d.targets) == 0 || d.targets[0] == d.Copies[0] {
 		return nil
 	}
-	st, _, err := node.ReadState(d.Data)
+	st, _, err := node.ReadState(ctx, d.Data)
 	wasFollowed := slices.Contains(d.targets[0].Names, transport.TargetName(st.Source))
 	if err != nil || st.Role != node.Promoted || !wasFollowed {
 		return err

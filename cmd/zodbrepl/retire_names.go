@@ -36,9 +36,7 @@ type retiring struct {
 func (o *retireOptions) survey(ctx context.Context, log *slog.Logger) (d retiring, err error) {
 	d = retiring{options: o, name: strings.TrimSpace(o.Arguments[0])}
 	s := retire.Site{Data: o.Advisor().Known().Data, IsConfigured: o.DB.Configured.Targets != nil}
-	if s.Now, err = clock.Now(); err != nil {
-		return d, err
-	}
+	s.Now = clock.Now(ctx)
 	if _, err := o.Connect(log); err != nil {
 		return d, err
 	}

@@ -49,7 +49,7 @@ func (s *nightly) killRetire(name, point string) {
 	diesAt(s.t, point, func(ctx context.Context) {
 		r, err := app.NewRequest(ctx, []string{"zodbrepl", "retire", name, "--discard"}, io.Discard, io.Discard)
 		require.NoError(s.t, err)
-		require.NoError(s.t, retireAll(ctx, r))
+		require.NoError(s.t, retireAll(r.Context(ctx), r))
 	})
 }
 
@@ -100,7 +100,8 @@ func TestRetireCountsOnlySoundCopiesInService(t *testing.T) {
 	require.NoError(t, os.Rename("delta", deltas[1]))
 
 	record := finding.Open(t.Context(), "", backend.Dir(s.dir))
-	require.NoError(t, record.Add(t.Context(), finding.New(finding.DamagedRepository, finding.Broad, s.dir, io.EOF)))
+	damage := finding.New(finding.DamagedRepository, finding.Broad, s.dir, io.EOF)
+	require.NoError(t, record.Add(hostContext(t), damage))
 	require.Contains(t, s.run(3, "retire new"), "needs a repair")
 	require.NoError(t, record.Clear(t.Context(), finding.DamagedRepository, finding.Broad))
 
@@ -152,7 +153,7 @@ func TestRetireEndsTheHoldsOfATargetWhichMayReturnAsANewOne(t *testing.T) {
 	s.run(0, "prune")
 	require.NotEmpty(t, s.holds())
 
-	lock, err := backend.LockFile("repo/"+hints.ShipLock(s.dir), "a shipment")
+	lock, err := backend.LockFile(t.Context(), "repo/"+hints.ShipLock(s.dir), "a shipment")
 	require.NoError(t, err)
 	s.run(75, "retire TARGET --discard")
 	require.NoError(t, lock.Close())
@@ -180,7 +181,7 @@ func TestRetireEndsTheHoldsAndAlarmsOfAStandby(t *testing.T) {
 			s.nights(1, 1, "backup")
 			s.run(0, "watch B --from repo --once --node-name b")
 			damage := finding.New(finding.DamagedObjects, finding.Broad, "b/Data.fs", errors.New("it is damaged"))
-			require.NoError(t, finding.Open(t.Context(), "b/Data.fs", nil).Add(t.Context(), damage))
+			require.NoError(t, finding.Open(hostContext(t), "b/Data.fs", nil).Add(hostContext(t), damage))
 			s.run(0, "watch B --from READ --once --node-name b")
 			require.NoError(t, os.Rename("b", "off"))
 			require.NoError(t, os.CopyFS("earlier", os.DirFS("repo/standby")))

@@ -45,7 +45,7 @@ func TestTheReviewFindsEachKindOfFault(t *testing.T) {
 		"zodbrepl repair -r /own":                                   "no other copy",
 		"zodbrepl rejoin":                                           "--data is required",
 		"zodbrepl ship --anew -r /own":                              "it has no target",
-		"zodbrepl ship -r sftp://h/x --target /own":                     "not a plain directory",
+		"zodbrepl ship -r sftp://h/x --target /own":                 "not a plain directory",
 		"zodbrepl recover -r /own -o FILE":                          "nothing says what to give",
 		"zodbrepl list -r REPOSITORY\n    for REPOSITORY, give one": "the run knows",
 		"zodbrepl list -r s3://b/p?region=x":                        "has lost its key",

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/handover"
@@ -35,11 +36,18 @@ func stepIn(t *testing.T, output, words string) string {
 	return line[1]
 }
 
+// hostContext returns the context that a command would have now, with the node name and the clock of the environment.
+func hostContext(t testing.TB) context.Context {
+	s, err := app.BareSite()
+	require.NoError(t, err)
+	return s.Context(t.Context())
+}
+
 // diesAt runs do until it comes to a crash point.
 func diesAt(t *testing.T, point string, do func(context.Context)) {
 	t.Helper()
 	require.PanicsWithValue(t, point, func() {
-		do(crashpoint.With(t.Context(), func(at string) {
+		do(crashpoint.With(hostContext(t), func(at string) {
 			if at == point {
 				panic(point)
 			}
@@ -75,7 +83,7 @@ func offerDies(t *testing.T, dir, point string) {
 		_, _ = handover.Run(ctx, handover.Options{Data: "a/Data.fs", Repository: own, Place: backend.Dir(target),
 			Ship: func(context.Context) error {
 				o := transport.ShipOptions{Repository: own, Targets: []string{target}}
-				_, err := transport.Ship(t.Context(), o)
+				_, err := transport.Ship(hostContext(t), o)
 				return err
 			}})
 	})

@@ -19,11 +19,8 @@ import (
 
 // newNotice returns the notice of a rollback of the backup's Data.fs that begins now.
 func (b *backup) newNotice(ctx context.Context) (rollback.Notice, error) {
-	now, err := clock.Now()
-	if err != nil {
-		return rollback.Notice{}, err
-	}
-	host, err := nodename.Get()
+	now := clock.Now(ctx)
+	host, err := nodename.Get(ctx)
 	last, _ := lastOf(ctx, b.Data) // it is later than now only after a wrong clock
 	return rollback.Notice{Host: host, Announced: now.UTC(), Epoch: b.site.Promoted,
 		Horizon: max(last, filestorage.TIDFromTime(now))}, err

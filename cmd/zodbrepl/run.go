@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"slices"
@@ -17,10 +16,9 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/cmd/zodbrepl/internal/runner"
 	"zodbrepl/cmd/zodbrepl/internal/service"
-	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/monitor"
@@ -70,42 +68,46 @@ func runService(ctx context.Context, r *app.Request) error {
 		return err
 	}
 	o, log := r.Options.Shared(), r.Console().ServiceLogger()
-	p := &planLoader{console: r.Console(), probes: new(timeout.Probes)}
+	p := &planLoader{request: r, probes: new(timeout.Probes)}
 	for _, option := range r.Given {
-		word := "--" + option.Name + "=" + strings.Join(option.Values, "")
 		switch {
 		case app.HasWord("webhook notify ping hook-timeout", option.Name):
-			p.receivers = append(p.receivers, word)
+			p.receivers = append(p.receivers, option)
 		case option.Name != "storage":
-			p.selection = append(p.selection, word)
+			p.selection = append(p.selection, option)
 		}
 	}
 	if o.File != nil { // a database that is added later is not this service's
-		p.selection = append(p.selection, "--storage", o.Storage)
-	}
-	if !r.Overrides("node-name") {
-		p.namedBy = o.File
+		p.selection = append(p.selection, app.GivenOption{Name: "storage", Values: []string{o.Storage}})
 	}
 
 	systemd := daemon.NewBeacon(log)
 	err := runner.Run(ctx, runner.Options{Load: p.load, Timing: serviceTiming, Log: log,
-		Program: runner.Program{Path: "/proc/self/exe", Environment: app.Inherited},
+		Program: runner.Program{Path: "/proc/self/exe", Environment: os.Environ()},
 		Alive:   func(status string) { systemd.Tell(plain.Line(status), time.Now()) }})
 	return asService(ctx, err)
 }
 
+// servedNode has the settings of the node that the service checks. No command line has their options.
+type servedNode struct{ nodeOptions }
+
+func (o *servedNode) Flags() []cli.Flag { return o.WithPlace(o.nodeFlags()...) }
+
+// Like serve, the service records no finding: Data.fs may be replaced while it is read.
+var servedNodeSettings = &app.Command{Name: service.Command, Use: site.Observes, Is: app.ForEach | app.Serves,
+	Settings: nodeSettings, Options: func() app.Options { return &servedNode{} }}
+
 // planLoader reads the configuration for the service.
 type planLoader struct {
-	selection []string        // the options that each command gets
-	receivers []string        // the options that only the service gets
-	namedBy   *app.ConfigFile // nil: the node has its name from the command line or the environment
-	console   *ui.Console
+	request   *app.Request
+	selection []app.GivenOption // the options that each job gets
+	receivers []app.GivenOption // the options that only the service gets
 	probes    *timeout.Probes
 }
 
-// resolve returns the options that a command has for the database of the service.
-func (p *planLoader) resolve(ctx context.Context, words ...string) (app.Options, error) {
-	r, err := app.NewRequest(ctx, slices.Concat([]string{"zodbrepl"}, words, p.selection), io.Discard, io.Discard)
+// resolve returns the settings of the service's database as they are now.
+func (p *planLoader) resolve(ctx context.Context, c *app.Command, given ...app.GivenOption) (app.Options, error) {
+	r, err := p.request.Reload(ctx, c, slices.Concat(given, p.selection))
 	if err != nil {
 		return nil, err
 	}
@@ -117,43 +119,31 @@ func (p *planLoader) resolve(ctx context.Context, words ...string) (app.Options,
 }
 
 func (p *planLoader) load(ctx context.Context) (*runner.Plan, error) {
-	if err := p.followNodeName(); err != nil {
-		return nil, err
-	}
-	own, err := p.resolve(ctx, slices.Concat([]string{service.Command}, p.receivers)...)
+	own, err := p.resolve(ctx, p.request.Command, p.receivers...)
 	if err != nil {
 		return nil, err
 	}
-	resolved, err := p.resolve(ctx, "check")
+	resolved, err := p.resolve(ctx, servedNodeSettings)
 	if err != nil {
 		return nil, err
 	}
-	node := &resolved.(*checkOptions).nodeOptions
+	node := &resolved.(*servedNode).nodeOptions
 	if node.Data == "" {
 		return nil, fault.New(fault.Usage, "run: no Data.fs is configured").
 			Remedy("set this host up with zodbrepl init, or give the setting data")
 	}
-	node.Is |= app.Serves // like serve, it records no finding: Data.fs may be replaced while it is read
 
 	c := own.Shared()
 	c.Data, c.Repository, c.DB = node.Data, node.Repository, node.DB
-	plan := &runner.Plan{Data: node.Data, Repository: backend.Dir(node.DB.Repository.Local()),
-		HasFrom: node.DB.Configured.From.Name != "", Selection: p.selection, MaxLag: node.maxLag,
-		Notifier: app.Notifying(ctx, *p.console, own, false).Notifier, Check: p.checkOf(node)}
+	ctx = c.DB.Site.Context(ctx)
+	plan := &runner.Plan{NodeName: c.DB.Site.NodeName, Data: node.Data,
+		Repository: backend.Dir(node.DB.Repository.Local()),
+		HasFrom:    node.DB.Configured.From.Name != "", MaxLag: node.maxLag,
+		Notifier: app.Notifying(ctx, *p.request.Console(), own, false).Notifier, Check: p.checkOf(node)}
+	for _, option := range p.selection {
+		plan.Selection = append(plan.Selection, "--"+option.Name+"="+strings.Join(option.Values, ""))
+	}
 	return plan, addConfiguration(plan, c)
-}
-
-// followNodeName gives the process the node name that the file has now. The first request has put the earlier one into
-// the environment, where it would hide the file's.
-func (p *planLoader) followNodeName() error {
-	if p.namedBy == nil {
-		return nil
-	}
-	file, err := p.namedBy.Read()
-	if err != nil || len(file.Storages) == 0 {
-		return err
-	}
-	return os.Setenv(nodename.Variable, app.First(file.Storages[0], "node-name"))
 }
 
 // checkOf returns the function with which the service checks a node.

@@ -351,7 +351,7 @@ func TestTheServiceWaitsForACommandAndOutlivesItsJob(t *testing.T) {
 	require.Equal(t, 75, code, output)
 
 	h.commit()
-	resume, err := service.Pause(t.Context(), h.data, "recover")
+	resume, err := service.Pause(hostContext(t), h.data, "recover")
 	require.NoError(t, err)
 	require.Zero(t, h.jobPID())
 	h.must("recover", "-r", target, "-o", h.path("copy.fs"))

@@ -137,7 +137,7 @@ var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.Veri
 	"verify.", "incremental.",
 	"browse.", "look.", "patchstate.", "patching.", "setup.Result", "initDocument", "setup.", "",
 	"render.C", "c", "render.D", "d", "render.E", "e", "render.S", "s", "render.", "",
-	"catalog.Moment", "catalog.Moment",
+	"catalog.Moment", "restore.Moment",
 	"retention.", "incremental.")
 
 // object adds the definition of a struct, under the name of its package and type.
@@ -211,7 +211,7 @@ func readSchemas(t *testing.T) object {
 	return files
 }
 
-// bare removes from a schema what a Go type does not say. Another test checks the deprecated keys.
+// bare removes from a schema what a Go type does not say.
 func bare(v any) any {
 	switch v := v.(type) {
 	case object:
@@ -223,9 +223,7 @@ func bare(v any) any {
 					continue
 				}
 			}
-			if property, ok := value.(object); !ok || property["deprecated"] == nil {
-				to[key] = bare(value)
-			}
+			to[key] = bare(value)
 		}
 		return to
 	case []any:

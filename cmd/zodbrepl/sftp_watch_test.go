@@ -40,7 +40,7 @@ func TestAWatchThatPullsSurvivesTheLine(t *testing.T) {
 	condition := func(name string, position int64) {
 		t.Helper()
 		require.Eventually(t, func() bool {
-			st, ok, err := node.ReadState("standby.fs")
+			st, ok, err := node.ReadState(ctx, "standby.fs")
 			return err == nil && ok && st.Condition.Name == name && st.Applied.Position == position
 		}, time.Minute, 5*time.Millisecond, "%s at %d", name, position)
 	}

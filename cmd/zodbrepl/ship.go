@@ -101,7 +101,7 @@ func (o *shipOptions) Flags() []cli.Flag {
 				"fill an emptied target without a warning from check"),
 		app.BoolFlag(&o.begin, "begin", "send no backup, but mark an unused prefix of a bucket as an empty target: "+
 			"once, before the first recover --if-missing of a new site"),
-		patchesFlag(&o.patches), o.PruneTargetsFlag(),
+		patchesFlag(&o.patches), app.PruneTargetsFlag(&o.PruneTargets),
 		o.JSONFlag(), o.VerboseFlag(),
 	)
 }
@@ -149,7 +149,7 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 	}
 	a := &auditor.Runner{DB: o.DB, Repo: repo, Targets: o.DB.Targets, Blobs: hints.LastBlobLook(ctx, repo).Directory,
 		To: to, Retries: true, Patches: o.patches}
-	a.BackedUp(nil)
+	a.BackedUp(ctx, nil)
 	a.Shipped(results, err)
 	defer older.fillGaps(ctx, a)
 	defer a.Turn(ctx)

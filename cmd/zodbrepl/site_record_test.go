@@ -25,7 +25,7 @@ func (s *offsite) ask() siterecord.Report {
 	place, err := transport.Open(s.words["READ"], transport.Options{})
 	require.NoError(s.t, err)
 	defer place.Close()
-	r, err := siterecord.Ask(s.t.Context(), place, siterecord.AskOptions{})
+	r, err := siterecord.Ask(hostContext(s.t), place, siterecord.AskOptions{})
 	require.NoError(s.t, err)
 	return r
 }
@@ -131,7 +131,7 @@ func TestAPromotedStandbyPrunesTheTargetByTheLongerPolicyOfItsFormerMaster(t *te
 func TestALiveBackupPrunesNoTargetBeforeItsFirstShipment(t *testing.T) {
 	s := newMeteredSite(t)
 	s.configure("targets: ['WRITE']\nprune-targets: true\nkeep-last: 2")
-	lock, err := backend.LockFile("repo/"+hints.ShipLock(site.Parse(s.words["WRITE"]).Name), "target")
+	lock, err := backend.LockFile(t.Context(), "repo/"+hints.ShipLock(site.Parse(s.words["WRITE"]).Name), "target")
 	require.NoError(t, err)
 	live := s.start("backup --live")
 	require.Eventually(t, func() bool { return strings.Contains(live.stderr.String(), "not reaching the target") },

@@ -144,10 +144,7 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 // statusOf reads the databases at the same time, so that one that hangs delays no other. The error is the first one of
 // a database that cannot be read; without rows it is one of the options.
 func statusOf(ctx context.Context, databases []observed) ([]ui.Row, error) {
-	now, err := clock.Now()
-	if err != nil {
-		return nil, err
-	}
+	now := clock.Now(ctx)
 	all, errs := make([]render.Checked, len(databases)), make([]error, len(databases))
 	var reads sync.WaitGroup
 	for i, d := range databases {

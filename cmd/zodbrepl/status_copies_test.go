@@ -105,7 +105,7 @@ func TestTheStepOfANoteSendsTheOlderChains(t *testing.T) {
 			s.run(0, "backup")
 			require.Equal(t, []int{1, 3, 1}, s.chainCounts(""))
 
-			_, step, _ := strings.Cut(s.statusJSON("").Notes[0].Remedy, "zodbrepl ")
+			_, step, _ := strings.Cut(s.statusJSON("").Notes[0].Remedy.String(), "zodbrepl ")
 			step, _, _ = strings.Cut(step, "\n")
 			s.run(0, strings.Replace(step, "RECOVERY.KEY", "keys/recovery.key", 1))
 			require.Equal(t, []int{1, 3, 3}, s.chainCounts(""))
@@ -249,7 +249,7 @@ func TestStatusNotesTheRepositoryOfAFormerMaster(t *testing.T) {
 
 			if !hasCron {
 				require.Contains(t, s.run(0, "status"), "repo is never pruned: this host is a standby")
-				_, step, _ := strings.Cut(s.statusJSON("").Notes[0].Remedy, ": zodbrepl ")
+				_, step, _ := strings.Cut(s.statusJSON("").Notes[0].Remedy.String(), ": zodbrepl ")
 				s.wait(time.Minute)
 				s.run(0, step)
 				require.Equal(t, []int{1}, s.chainCounts("-r repo"), step)

@@ -23,8 +23,8 @@ func (o observed) siteNotes(ctx context.Context, s monitor.Status, st node.State
 			confirm = confirm.With("-o", config)
 		}
 		step := fault.Stepf("copy it to two places that survive the loss of this site, then as root: %s", confirm)
-		notes = append(notes, coverage.Note{Kind: "recovery-key", Repository: target.Name, Step: step,
-			Remedy: step.String(), Message: "can be recovered only with " + path + ", which is still on this master"})
+		notes = append(notes, coverage.Note{Kind: "recovery-key", Repository: target.Name, Remedy: step,
+			Message: "can be recovered only with " + path + ", which is still on this master"})
 	}
 
 	repo := backend.Dir(o.DB.Repository.Local())
@@ -40,8 +40,7 @@ func (o observed) siteNotes(ctx context.Context, s monitor.Status, st node.State
 			continue
 		}
 		step := fault.Text("write that into this host's configuration; any other new value replaces it too")
-		notes = append(notes, coverage.Note{Kind: "inherited-retention", Repository: target.Name, Step: step,
-			Remedy:  step.String(),
+		notes = append(notes, coverage.Note{Kind: "inherited-retention", Repository: target.Name, Remedy: step,
 			Message: "is pruned by the longer retention of a former master: " + strings.Join(settings, ", ")})
 	}
 	return notes

@@ -94,10 +94,10 @@ func (o *verifyOptions) reportsLostData(ctx context.Context, source backend.Sour
 // hasHadData reports whether this host is known to be the master or a standby with that Data.fs. A host that only
 // keeps a repository, or a standby before its first backup, may have the same configuration.
 func hasHadData(ctx context.Context, repo backend.Source, data string) bool {
-	if st, _, _ := node.ReadState(data); st.Applied.Position > 0 {
+	if st, _, _ := node.ReadState(ctx, data); st.Applied.Position > 0 {
 		return true
 	}
-	host, _ := nodename.Get()
+	host, _ := nodename.Get(ctx)
 	statuses, _, _ := repository.ReadStandbyStatuses(ctx, repo) // verify reports a repository that cannot be read
 	if slices.ContainsFunc(statuses, func(s repository.StandbyStatus) bool {
 		return s.Host == host && s.Data == data && s.Position > 0
@@ -111,7 +111,7 @@ func hasHadData(ctx context.Context, repo backend.Source, data string) bool {
 func (o *verifyOptions) compare(ctx context.Context, source backend.Source, alone bool,
 	out *ui.Console) (scrub.Result, error) {
 	o.Data = site.Absolute(o.Data)
-	applied, err := node.AppliedTo(o.Data)
+	applied, err := node.AppliedTo(ctx, o.Data)
 	if err != nil {
 		return scrub.Result{}, err
 	}
@@ -191,7 +191,7 @@ func standbyOfBlobs(ctx context.Context, dir, configured string, repo backend.So
 		paths = append(paths, e.Path)
 	}
 	for _, path := range paths {
-		st, ok, err := node.ReadState(path)
+		st, ok, err := node.ReadState(ctx, path)
 		if path == "" || !ok || err != nil || st.Blobs == nil {
 			continue
 		}

@@ -128,7 +128,7 @@ func TestVerifyOnAStandbyReadsABucketWithinMaxDownload(t *testing.T) {
 			for _, key := range slices.Concat(s.keys("site/*fsz"), s.keys("site/blobs/*/*")) {
 				require.True(t, s.read[key], key)
 			}
-			vouched := auditstate.OfStandby("b/Data.fs").Read(t.Context(), auditstate.Intact)
+			vouched := auditstate.OfStandby("b/Data.fs").Read(hostContext(t), auditstate.Intact)
 			require.WithinDuration(t, s.now, vouched.Since, 0)
 
 			var part, whole map[string]any
@@ -197,7 +197,7 @@ func TestVerifyOnAStandbyComparesAllItsBlobsInEachRun(t *testing.T) {
 	require.Equal(t, 4, code)
 	require.Regexp(t, `blobs +damaged .*\nrepository +partial `, out)
 	require.Contains(t, s.run(2, "check"+onStandby), "damaged or unreadable blob")
-	require.Zero(t, auditstate.OfStandby("b/Data.fs").Read(t.Context(), auditstate.Intact).Since)
+	require.Zero(t, auditstate.OfStandby("b/Data.fs").Read(hostContext(t), auditstate.Intact).Since)
 
 	require.NoError(t, os.WriteFile(last, good, 0o600))
 	code, _ = s.verify()

@@ -97,7 +97,7 @@ func (o *verifyOptions) wholeSite(ctx context.Context, out *ui.Console) (s *site
 	s.o, s.maxTime = o, o.maxTime
 	var st node.State
 	if data := o.DB.Configured.Data; data != "" {
-		st, _, _ = node.ReadState(data) // the comparison of Data.fs reports the error
+		st, _, _ = node.ReadState(ctx, data) // the comparison of Data.fs reports the error
 	}
 	if repo := backend.Dir(o.DB.Repository.Local()); repo != "" && st.Role != node.Standby {
 		targets, unknown := o.DB.Copies(ctx, site.Target)
@@ -111,7 +111,8 @@ func (o *verifyOptions) wholeSite(ctx context.Context, out *ui.Console) (s *site
 	if s.Blobs = o.DB.Configured.Blobs; s.Blobs == "" && st.Blobs != nil {
 		s.Blobs = st.Blobs.Directory
 	}
-	if s.began, _ = clock.Now(); st.Role == node.Standby {
+	s.began = clock.Now(ctx)
+	if st.Role == node.Standby {
 		s.standby = o.DB.Configured.Data
 	}
 	if st.Role == node.Standby && (st.Blobs == nil || !st.Blobs.Whole) {

@@ -87,7 +87,7 @@ func (o *waitOptions) Complete(line app.CommandLine) error {
 	if o.From, o.targets = db.Repository, site.Texts(db.DB.Targets); db.Data == "" {
 		return nil
 	}
-	st, _, err := node.ReadState(db.Data)
+	st, err := db.DB.Site.State(db.Data)
 	if err == nil && (st.Role == node.Standby || o.From == "") { // a standby writes nothing into its own repository
 		var standby site.Database
 		if standby, err = db.DB.For(site.Follows); standby.From.Name != "" {

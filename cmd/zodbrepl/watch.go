@@ -233,7 +233,7 @@ func printWatch(w io.Writer, r standby.WatchResult) {
 
 // auditBlobs takes a turn of the audit of a standby's blob directory, if one is due. It has its own connection.
 func (o *watchOptions) auditBlobs(ctx context.Context, data string, log *slog.Logger) {
-	st, _, err := node.ReadState(data)
+	st, _, err := node.ReadState(ctx, data)
 	if err != nil || st.Role != node.Standby || st.Blobs == nil || !st.Blobs.Whole {
 		return // the condition of the standby reports that
 	}

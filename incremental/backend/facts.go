@@ -73,15 +73,9 @@ func IsOldProbe(name string, age time.Duration) bool {
 // Probe is ProveExclusive, and returns the facts about the probe, and by how much the clock of the place is ahead of
 // that of this host. It removes the probes that killed runs have left.
 func Probe(ctx context.Context, p Place) (f Facts, ahead time.Duration, err error) {
-	began, err := clock.Now()
-	if err != nil {
-		return f, 0, err
-	}
+	began := clock.Now(ctx)
 	err = prove(ctx, p, func(probe string) error {
-		ended, err := clock.Now()
-		if err != nil {
-			return err
-		}
+		ended := clock.Now(ctx)
 		if f, err = p.Facts(ctx, probe); err != nil {
 			return err
 		}
@@ -109,7 +103,7 @@ func removeProbes(ctx context.Context, p Place, own string, now time.Time) error
 		if e.Name() == own || !probes().MatchString(e.Name()) {
 			continue
 		}
-		if fi, err := e.Info(); err == nil && IsOldProbe(e.Name(), clock.FileAge(fi.ModTime(), now)) {
+		if fi, err := e.Info(); err == nil && IsOldProbe(e.Name(), clock.FileAge(ctx, fi.ModTime(), now)) {
 			if err := p.Remove(ctx, e.Name()); err != nil {
 				return err
 			}

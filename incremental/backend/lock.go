@@ -15,13 +15,15 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/kernel"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/internal/sys/timeout"
 )
 
 // Lock keeps other runs from changing the same thing until it is closed or its process ends.
 type Lock struct {
 	f    *os.File
-	told bool // the process's id is in it
+	host string // the node name, for other hosts that find the lock taken; "": not known
+	told bool   // the process's id is in it
 	died bool
 }
 
@@ -31,11 +33,13 @@ func (l *Lock) Died() bool { return l.died }
 // LockFile takes the flock of the file at path in a repository, and writes the process's id into it. It makes the file
 // when it is missing, and never removes it. When another process has the lock, the error is of the kind fault.Busy and
 // names that process.
-func LockFile(path, what string) (*Lock, error) { return announced(lockFile(path, what)) }
+func LockFile(ctx context.Context, path, what string) (*Lock, error) {
+	return announced(lockFile(ctx, path, what))
+}
 
 // LockBeside is LockFile for a file beside a Data.fs, whose path is that of Data.fs and ext.
-func LockBeside(data, ext, what string) (*Lock, error) {
-	return announced(lock(data+ext, what, func(f *os.File) error { return durable.Inherit(f, data) }))
+func LockBeside(ctx context.Context, data, ext, what string) (*Lock, error) {
+	return announced(lock(ctx, data+ext, what, func(f *os.File) error { return durable.Inherit(f, data) }))
 }
 
 // IsLocked reports whether another process has the lock of a file. Services ask several times a second: while there is
@@ -73,13 +77,13 @@ const lockLimit = 40 * time.Second
 
 // lockFile ends with an error where the file system hangs: a lock is the first thing that a command takes there.
 // Otherwise each run of cron would leave one more process behind.
-func lockFile(path, what string) (*Lock, error) {
+func lockFile(ctx context.Context, path, what string) (*Lock, error) {
 	dir := Dir(filepath.Dir(path))
 	take := func() (*Lock, error) {
 		if err := durable.MustBeMounted(string(dir)); err != nil {
 			return nil, err
 		}
-		return lock(path, what, func(f *os.File) error {
+		return lock(ctx, path, what, func(f *os.File) error {
 			mode := FileMode
 			if fi, err := os.Stat(string(dir)); err == nil { // who may write into the directory may take the lock
 				mode |= fi.Mode() & 0o020
@@ -99,7 +103,7 @@ func lockFile(path, what string) (*Lock, error) {
 
 // lock takes the lock of a file to which rights gives the owner and the mode, so that the next run of another account
 // can take it too.
-func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
+func lock(ctx context.Context, path, what string, rights func(*os.File) error) (*Lock, error) {
 	f, err := durable.Open(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, FileMode)
 	if errors.Is(err, unix.ELOOP) {
 		return nil, fault.New(nil, "%s: %s is a symbolic link, not a lock", what, path).
@@ -116,7 +120,7 @@ func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
 		holder := lockfile.HolderOf(f)
 		busy := fault.New(errors.Join(fault.Busy, lockfile.ErrHere), "%s: in use by %s, which holds the lock %s",
 			what, holder, path).Keeping("nothing was changed").Remedy("wait for that run to finish")
-		if holder.IsElsewhere() {
+		if holder.IsElsewhere(ctx) {
 			busy.Kind = errors.Join(fault.Busy, lockfile.ErrElsewhere)
 			busy.Remedy("if that host is running, wait for that run to finish\n"+
 				"if it is off, the file server may keep its lock: rm %s", fault.Quote(path))
@@ -128,7 +132,8 @@ func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
 		return nil, err
 	}
 	fi, err := f.Stat()
-	return &Lock{f: f, died: err == nil && fi.Size() > 0}, nil // the id is of a process that is no more
+	host, _ := nodename.Get(ctx)
+	return &Lock{f: f, host: host, died: err == nil && fi.Size() > 0}, nil // the id is of a process that is no more
 }
 
 // Announce writes the process's id into the lock, for whom it keeps out. The lock is never empty on the way: a process
@@ -136,7 +141,7 @@ func lock(path, what string, rights func(*os.File) error) (*Lock, error) {
 func (l *Lock) Announce() {
 	if !l.told {
 		l.told = true
-		lockfile.Sign(l.f)
+		lockfile.Sign(l.f, l.host)
 	}
 }
 
@@ -155,11 +160,11 @@ func (l *Lock) Close() error {
 
 // TryLock reports whether this account could take the lock with that name now, and changes nothing. While there is no
 // such file, whoever can make a file there can take it.
-func (d Dir) TryLock(name string) error {
+func (d Dir) TryLock(ctx context.Context, name string) error {
 	if _, err := os.Lstat(d.Path(name)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	l, err := lockFile(d.Path(name), "repository "+string(d))
+	l, err := lockFile(ctx, d.Path(name), "repository "+string(d))
 	if err == nil {
 		err = l.Close()
 	}
@@ -168,8 +173,8 @@ func (d Dir) TryLock(name string) error {
 
 // Lock is LockFile for a file in d, but writes nothing until the lock is announced: a run that finds nothing to do
 // changes nothing. On NFS and CIFS it is announced at once, so that other hosts know whose it is.
-func (d Dir) Lock(name string) (*Lock, error) {
-	l, err := lockFile(d.Path(name), "repository "+string(d))
+func (d Dir) Lock(ctx context.Context, name string) (*Lock, error) {
+	l, err := lockFile(ctx, d.Path(name), "repository "+string(d))
 	if err == nil && kernel.IsShared(l.f) {
 		l.Announce()
 	} else if err == nil && l.died {

@@ -14,11 +14,11 @@ import (
 func TestARunThatDiesWithTheLockOfADeadOneLeavesThatKnown(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
 	writeText(t, path, "4194305\n")
-	dying, err := lockFile(path, "target")
+	dying, err := lockFile(t.Context(), path, "target")
 	require.NoError(t, err)
 	require.NoError(t, dying.f.Close())
 
-	next, err := LockFile(path, "target")
+	next, err := LockFile(t.Context(), path, "target")
 	require.NoError(t, err)
 	require.True(t, next.Died())
 	id, err := os.ReadFile(path)

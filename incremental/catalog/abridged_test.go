@@ -184,7 +184,7 @@ func TestAnAbridgedHistoryGivesTheAnswersOfTheWholeOne(t *testing.T) {
 				nameEnd(t, v.Repo, full.Stamp, inner, "another")
 			case "reader":
 				keep.Keep = retention.Keep{Last: 1}
-				lease := repository.NewLease(v.Repo, inner)
+				lease := repository.NewLease(t.Context(), v.Repo, inner)
 				defer lease.Release()
 				lease.Renew(t.Context())
 			}

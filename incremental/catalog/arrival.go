@@ -36,12 +36,9 @@ func (a *Arrival) Renew(ctx context.Context) error {
 		return nil
 	}
 	a.renewed = time.Now()
-	now, err := clock.Now()
-	if err != nil {
-		return err
-	}
+	now := clock.Now(ctx)
 
-	host, _ := nodename.Get() // it is for people
+	host, _ := nodename.Get(ctx) // it is for people
 	content, err := json.Marshal(repository.Reader{Host: host, Renewed: now.UTC().Truncate(time.Second)})
 	if err != nil {
 		return err
@@ -63,7 +60,7 @@ func IsArriving(ctx context.Context, src backend.Source, past *repository.Past, 
 	}
 	leases, _ := repository.ReadReaders(ctx, src, "")
 	for _, lease := range leases {
-		if !lease.Expired() && (lease.File == arrivalName(chain) || lease.File == arrivalName(stamp)) {
+		if !lease.Expired(ctx) && (lease.File == arrivalName(chain) || lease.File == arrivalName(stamp)) {
 			return true
 		}
 	}

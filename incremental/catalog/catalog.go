@@ -96,9 +96,7 @@ func (c *Catalog) Arrange(ctx context.Context, o Options) (err error) {
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	c.options, c.Repo.Jobs, c.Chains = o, o.Jobs, slices.Clone(c.Stored)
 	c.Decisive, c.unsure = map[repository.Stamp]bool{}, map[repository.Stamp]bool{}
-	if c.now, err = clock.Now(); err != nil {
-		return err
-	}
+	c.now = clock.Now(ctx)
 	for _, step := range []func(context.Context) error{c.addUnlisted, c.dropStale, c.newestLast} {
 		if err := step(ctx); err != nil {
 			return err

@@ -42,7 +42,7 @@ func TestAnOutlookPausesBeforeEachOldChain(t *testing.T) {
 	chains(v, rand.New(rand.NewPCG(1, 1)), 3, 2, false)
 	repo, err := repository.OpenAbridged(t.Context(), v.Repo, 1)
 	require.NoError(t, err)
-	_, err = retention.Outlook(t.Context(), repo, nil, nil, retention.Options{Keep: retention.Keep{Last: 1},
+	_, err = retention.Outlook(t.Context(), repo, retention.Options{Keep: retention.Keep{Last: 1},
 		Progress: func(int64, int64) { pauses++ }})
 	require.NoError(t, err)
 	require.Equal(t, 2, pauses)

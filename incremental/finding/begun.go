@@ -33,7 +33,7 @@ func (r *Record) Announce(ctx context.Context, kind Kind, depth Depth, subject s
 		return func() {}, r.err // only a result ends that of another run
 	}
 	store := func(ctx context.Context) error {
-		b, err := New(kind, depth, subject, errKilled).here().marshal()
+		b, err := New(kind, depth, subject, errKilled).here(ctx).marshal()
 		if err != nil {
 			return err
 		}
@@ -65,7 +65,7 @@ func (f *file) readBegun(ctx context.Context, listed fs.DirEntry) bool {
 		b, err := backend.ReadSmall(ctx, f.in.place, f.path(), backend.MaxCreate) // it may just have been emptied
 		return err != nil || len(b) > 0
 	}
-	now, _ := clock.Now()
+	now := clock.Now(ctx)
 	f.mayRun = now.Sub(f.Found).Abs() < overdue
 	return true
 }

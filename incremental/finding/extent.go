@@ -62,7 +62,7 @@ func (r *Record) addDamage(ctx context.Context, found Finding) error {
 func (r *Record) Revise(ctx context.Context, found *Finding, left func(Finding) extent.Extent) error {
 	ctx = context.WithoutCancel(ctx)
 	if found != nil { // first, so that a crash leaves no damage unrecorded
-		next := found.bounded().here()
+		next := found.bounded().here(ctx)
 		if known, ok := r.damageAt(found.Depth); ok {
 			next = next.following(known, left(known))
 		}

@@ -76,8 +76,8 @@ func namesOf(data string) []string {
 
 // For makes this the record of one master of the repository: it leaves out the findings about other masters, which
 // are then neither returned nor cleared, and marks those that it adds. A Master without an epoch leaves out none.
-func (r *Record) For(m Master) {
-	host, _ := nodename.Get()
+func (r *Record) For(ctx context.Context, m Master) {
+	host, _ := nodename.Get(ctx)
 	r.master = m
 	r.files = slices.DeleteFunc(slices.Clone(r.files), func(f file) bool { // a copy of the record keeps all
 		isThisNode := f.Host == host && f.Data == m.Data && m.Data != ""
@@ -142,7 +142,7 @@ func (r *Record) Add(ctx context.Context, found Finding) error {
 			return nil
 		}
 	}
-	added, err := r.write(ctx, found.here())
+	added, err := r.write(ctx, found.here(ctx))
 	if err != nil {
 		return err
 	}
@@ -161,11 +161,9 @@ func (f Finding) bounded() Finding {
 }
 
 // here returns the finding with this host and time.
-func (f Finding) here() Finding {
-	if now, err := clock.Now(); err == nil {
-		f.Found = now.UTC().Truncate(time.Second)
-	}
-	f.Host, _ = nodename.Get()
+func (f Finding) here(ctx context.Context) Finding {
+	f.Found = clock.Now(ctx).UTC().Truncate(time.Second)
+	f.Host, _ = nodename.Get(ctx)
 	return f
 }
 

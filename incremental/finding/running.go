@@ -33,7 +33,7 @@ func (r *Record) Begin(ctx context.Context, kind Kind, depth Depth, subject stri
 	if !isLocal || !kind.IsUnfinished() {
 		return nil, errors.ErrUnsupported
 	}
-	found := New(kind, depth, subject, errKilled).here()
+	found := New(kind, depth, subject, errKilled).here(ctx)
 	f, err := d.write(ctx, found, runningExt+".new") // no reader sees it without its lock
 	if err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (f *file) readKilled(ctx context.Context) bool {
 	if f.err = err; err != nil || isHeld {
 		return err != nil && !errors.Is(err, os.ErrNotExist)
 	}
-	host, _ := nodename.Get()
+	host, _ := nodename.Get(ctx)
 	f.err = f.read(ctx)
 	return f.Host == host || f.err != nil && !errors.Is(f.err, os.ErrNotExist)
 }

@@ -105,13 +105,13 @@ func TestFactsKeepTheirStoredBytes(t *testing.T) {
 }
 
 func TestAHintWithFactsThatAreNoLongerWrittenIsRead(t *testing.T) {
-	t.Setenv(nodename.Variable, "db1")
+	ctx := nodename.With(t.Context(), "db1")
 	dir := backend.Dir(t.TempDir())
 	stored := `{"host":"db1","exclusive":"/mnt/vault","migrated":true,"older_standby":true,` +
 		`"told":{"patches":"yes","readers of patches":"an old standby"}}`
-	require.NoError(t, backend.WriteFile(t.Context(), dir, "hints/"+TargetPrefix+"1", []byte(stored)))
+	require.NoError(t, backend.WriteFile(ctx, dir, "hints/"+TargetPrefix+"1", []byte(stored)))
 
-	h := OfTarget(t.Context(), dir, "/mnt/vault")
+	h := OfTarget(ctx, dir, "/mnt/vault")
 	require.True(t, h.Older)
 	require.True(t, WantsPatches(h))
 }
@@ -124,21 +124,21 @@ func TestWarningsAreStoredBesideFacts(t *testing.T) {
 }
 
 func TestTheSourceNoteKeepsItsStoredBytesAndCountsOnlyOnItsHost(t *testing.T) {
-	t.Setenv(nodename.Variable, "db1")
+	ctx := nodename.With(t.Context(), "db1")
 	dir := backend.Dir(t.TempDir())
 	note := SourceNote{Repository: "/srv/repo", Data: "/srv/Data.fs", Target: "/mnt/vault"}
-	require.NoError(t, WriteSource(t.Context(), dir, "db1", note))
+	require.NoError(t, WriteSource(ctx, dir, "db1", note))
 	stored, err := os.ReadFile(dir.Path("hints/shipped-from"))
 	require.NoError(t, err)
 	require.Equal(t, `{"host":"db1","told":{"data":"/srv/Data.fs","repository":"/srv/repo","target":"/mnt/vault"}}`,
 		string(stored))
 
-	read, ok := ReadSource(t.Context(), dir)
+	read, ok := ReadSource(ctx, dir)
 	require.True(t, ok)
 	require.Equal(t, note, read)
 
-	require.NoError(t, WriteSource(t.Context(), dir, "db2", note))
-	read, ok = ReadSource(t.Context(), dir)
+	require.NoError(t, WriteSource(ctx, dir, "db2", note))
+	read, ok = ReadSource(ctx, dir)
 	require.False(t, ok)
 	require.Zero(t, read)
 }

@@ -35,7 +35,7 @@ func OpenFindings(ctx context.Context, data string, repo backend.Source) *findin
 	record := finding.Open(ctx, data, repo)
 	if slices.ContainsFunc(record.All(), func(f finding.Finding) bool { return f.Epoch != 0 }) {
 		path, _ := filepath.Abs(data) // a path that differs leaves the decision to the epoch
-		record.For(finding.Master{Epoch: Own(ctx, repo).Log.Head.Epoch, Data: path})
+		record.For(ctx, finding.Master{Epoch: Own(ctx, repo).Log.Head.Epoch, Data: path})
 	}
 	return record
 }

@@ -36,7 +36,7 @@ type Damage struct {
 // clock was ahead prove nothing: nobody knows when that was.
 func ReadVerified(ctx context.Context, dir backend.Dir) Verified {
 	v := Read(ctx, dir, layout.VerifiedHint).Verified
-	now, _ := clock.Now() // a command that needs the time fails without it
+	now := clock.Now(ctx)
 	if repository.IsAhead(v.Began, now) {
 		v = Verified{Since: v.Since}
 	}

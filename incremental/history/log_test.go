@@ -130,8 +130,9 @@ func TestAnEpochThatWasClosedInAHoleIsSeen(t *testing.T) {
 	require.Equal(t, w.head.Ref(), seen.newest().Head, "the first increment may be anywhere")
 	require.True(t, seen.newest().Hole)
 	sent := w.next(Delta)
-	for name, hint := range map[string]Hint{"who listed": seen.Hint(), "who sent": seen.Hint().After(sent),
-		"who sent across": Hint{before.Ref(), []Epoch{{Head: before.Ref()}}}.After(sent)} {
+	for name, hint := range map[string]Hint{"who listed": seen.Hint(),
+		"who sent":        seen.Hint().After(t.Context(), sent),
+		"who sent across": Hint{before.Ref(), []Epoch{{Head: before.Ref()}}}.After(t.Context(), sent)} {
 		t.Run(name, func(t *testing.T) {
 			other := w.copy()
 			other.head = before

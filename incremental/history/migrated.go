@@ -107,11 +107,11 @@ func (l *Log) Before(ctx context.Context, e *Entry) (Ref, error) { return l.Loca
 
 // writerPath returns the path of the writer's Data.fs. A migrated entry has it as it was typed, perhaps through a
 // symbolic link, which only that host can follow.
-func (e *Entry) writerPath() string {
+func (e *Entry) writerPath(ctx context.Context) string {
 	if !e.IsMigrated() || e.Path == Unrecorded {
 		return e.Path
 	}
-	if host, err := nodename.Get(); err != nil || Printable(host) != e.Host {
+	if host, err := nodename.Get(ctx); err != nil || Printable(host) != e.Host {
 		return e.Path
 	}
 	dir, err := filepath.EvalSymlinks(filepath.Dir(e.Path))

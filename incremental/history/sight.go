@@ -80,12 +80,12 @@ func (l *Log) Origin(ctx context.Context, own Line, head Ref) (o Origin, err err
 }
 
 // After returns the hint for a log whose head is r now, which follows the head of the hint.
-func (h Hint) After(r Record) Hint {
+func (h Hint) After(ctx context.Context, r Record) Hint {
 	if len(h.Epochs) == 0 {
 		return h
 	}
 	h.Epochs = slices.Clone(h.Epochs)
-	h.Epochs[len(h.Epochs)-1].moveTo(r)
+	h.Epochs[len(h.Epochs)-1].moveTo(ctx, r)
 	h.Head = r.Ref()
 	return h
 }
@@ -176,7 +176,7 @@ func (l *Log) walk(ctx context.Context, epochs []Epoch, head Record) ([]Epoch, e
 			if err := l.follows(head, r); err != nil {
 				return nil, err
 			}
-			epochs[len(epochs)-1].moveTo(r)
+			epochs[len(epochs)-1].moveTo(ctx, r)
 		} else {
 			e, err := l.epoch(ctx, r)
 			if err != nil {
@@ -200,10 +200,10 @@ func (l *Log) follows(before, r Record) error {
 }
 
 // moveTo makes another entry the head of the epoch.
-func (e *Epoch) moveTo(head Record) {
+func (e *Epoch) moveTo(ctx context.Context, head Record) {
 	e.Hole = e.Hole || e.Head != (Ref{}) && head.Name != e.Head.Next()
 	e.Head, e.Before, e.Kind, e.Closer, e.Offer = head.Ref(), Ref{}, head.Kind, "", Offer{}
-	e.Host, e.Path, e.Node = head.Host, head.writerPath(), head.Node
+	e.Host, e.Path, e.Node = head.Host, head.writerPath(ctx), head.Node
 	e.Fenced = head.IsMigrated() && head.Kind == Closed
 	if head.Previous != nil {
 		e.Before = *head.Previous
@@ -219,7 +219,7 @@ func (e *Epoch) moveTo(head Record) {
 // epoch describes the epoch of a head.
 func (l *Log) epoch(ctx context.Context, head Record) (Epoch, error) {
 	var e Epoch
-	e.moveTo(head)
+	e.moveTo(ctx, head)
 	zero, ok, err := l.find(ctx, head.Zero())
 	if err != nil || !ok {
 		return e, err

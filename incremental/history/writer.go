@@ -23,7 +23,7 @@ func (l *Log) LastOf(ctx context.Context, s Sight, host, path string) (Record, e
 		case errors.Is(err, fs.ErrNotExist): // the log begins later
 		case err != nil:
 			return Record{}, err
-		case r.Host == host && r.writerPath() == path:
+		case r.Host == host && r.writerPath(ctx) == path:
 			return r, nil
 		}
 	}

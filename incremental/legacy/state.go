@@ -1,6 +1,7 @@
 package legacy
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"path/filepath"
@@ -72,14 +73,14 @@ type object = map[string]any
 // State returns a state of the first release in today's format, and nil for any other document. data is the path of
 // its Data.fs. Such a state has no host and path, and the id is the same at each call. What is applied is named by a
 // history.Locator, unless that is a promotion.
-func State(doc []byte, data string) ([]byte, error) {
+func State(ctx context.Context, doc []byte, data string) ([]byte, error) {
 	var s state
 	if err := json.Unmarshal(doc, &s); s.Format != 1 || s.Epoch == nil || s.Node != nil {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	host, herr := nodename.Get()
+	host, herr := nodename.Get(ctx)
 	data, err := filepath.Abs(data)
 	if err := errors.Join(herr, err, s.Promotions.validate(max(*s.Epoch, 1))); err != nil {
 		return nil, err

@@ -117,9 +117,9 @@ func listDrills(ctx context.Context, src backend.Source) (stamps []Stamp, err er
 // without a fault began, unless a clock was ahead then. A file that cannot be read as a drill is no evidence; if it is
 // the newest, it is an error, because it may be that of a failure.
 func ReadDrills(ctx context.Context, src backend.Source) (last *Drill, proven time.Time, err error) {
-	now, nerr := clock.Now()
+	now := clock.Now(ctx)
 	stamps, err := listDrills(ctx, src)
-	if err = errors.Join(nerr, err); err != nil {
+	if err != nil {
 		return nil, proven, err
 	}
 	var unread error

@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"context"
 	"errors"
 
 	"zodbrepl/incremental/backend"
@@ -10,8 +11,8 @@ import (
 
 // MarkLive takes the lock by which IsLive knows that a live backup runs. It excludes no other command, so that asking
 // for it disturbs none.
-func MarkLive(dir backend.Dir) (*backend.Lock, error) {
-	lock, err := backend.LockFile(dir.Path(lockfile.Running), "repository "+dir.String()+" for live backups")
+func MarkLive(ctx context.Context, dir backend.Dir) (*backend.Lock, error) {
+	lock, err := backend.LockFile(ctx, dir.Path(lockfile.Running), "repository "+dir.String()+" for live backups")
 	if errors.Is(err, lockfile.ErrHere) {
 		err = fault.New(nil, "").Because(err).Remedy("a live backup runs already; to replace it, stop it first")
 	}

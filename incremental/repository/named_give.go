@@ -43,7 +43,10 @@ func CheckFreeName(ctx context.Context, src backend.Source, name string, tid fun
 // crash may leave both.
 func GiveName(ctx context.Context, dir backend.Dir, m NamedMoment) (_ NamedMoment, err error) {
 	// Another run holds the lock for a few small files.
-	lock, err := await(ctx, 20*time.Millisecond, func() (*backend.Lock, error) { return dir.Lock(layout.NamesLock) })
+	lock, err := await(ctx, 20*time.Millisecond, func() (*backend.Lock,
+		error) {
+		return dir.Lock(ctx, layout.NamesLock)
+	})
 	if err != nil {
 		return NamedMoment{}, err
 	}

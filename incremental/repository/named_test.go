@@ -95,7 +95,7 @@ func TestSpellingsOfNames(t *testing.T) {
 
 func TestNoOtherRunGivesANameBetweenTheCheckAndTheWrite(t *testing.T) {
 	dir := backend.Dir(t.TempDir())
-	other, err := dir.Lock("zodbrepl.names.lock")
+	other, err := dir.Lock(t.Context(), "zodbrepl.names.lock")
 	require.NoError(t, err)
 	result := make(chan error, 1)
 	go func() {

@@ -51,13 +51,13 @@ type Lease struct {
 
 // NewLease returns a lease on the chain of incs, the first of which is a stored increment. It does no I/O: the file is
 // written after a few seconds, or by Renew, if src is a backend.Place. The caller must call Release.
-func NewLease(src backend.Source, incs ...Increment) *Lease {
+func NewLease(ctx context.Context, src backend.Source, incs ...Increment) *Lease {
 	var id [8]byte
 	rand.Read(id[:])
 	l := &Lease{src: src, incs: incs, name: fmt.Sprintf("%s/%s.%x", layout.ReadersDir, incs[0].Stamp, id)}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.timer = time.AfterFunc(leaseAfter, func() { l.Renew(context.Background()) })
+	l.timer = time.AfterFunc(leaseAfter, func() { l.Renew(context.WithoutCancel(ctx)) })
 	return l
 }
 
@@ -71,8 +71,8 @@ func (l *Lease) Renew(ctx context.Context) {
 	}
 	ctx, cancel := clock.Within(ctx, leaseWriteLimit)
 	defer cancel()
-	host, _ := nodename.Get() // it is for people
-	now, _ := clock.Now()     // without it, the time of the file counts
+	host, _ := nodename.Get(ctx) // it is for people
+	now := clock.Now(ctx)
 	content, err := json.Marshal(Reader{Host: host, Renewed: now.UTC().Truncate(time.Second)})
 	if err == nil {
 		err = backend.WriteFile(ctx, p, l.name, append(content, '\n'))
@@ -182,9 +182,8 @@ type Reader struct {
 
 // Expired reports whether the reader has died. A time far ahead counts as that too, or a clock that was wrong once
 // would retain the chain for years.
-func (r Reader) Expired() bool {
-	now, err := clock.Now()
-	return err == nil && now.Sub(r.Renewed).Abs() > leaseLasts
+func (r Reader) Expired(ctx context.Context) bool {
+	return clock.Now(ctx).Sub(r.Renewed).Abs() > leaseLasts
 }
 
 // ReadReaders returns the leases in the repository, or with dir in one of its quarantine directories. One that cannot

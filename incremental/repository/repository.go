@@ -244,11 +244,11 @@ func (r *Repository) ForgetDat(full Stamp) {
 
 // Lock takes the lock that every change of the repository in dir needs. Until it is announced nothing is
 // written, so that a run that finds nothing to do changes nothing.
-func Lock(dir backend.Dir) (*backend.Lock, error) {
+func Lock(ctx context.Context, dir backend.Dir) (*backend.Lock, error) {
 	if err := refuseEncrypted(dir); err != nil {
 		return nil, err
 	}
-	return dir.Lock(layout.LockName)
+	return dir.Lock(ctx, layout.LockName)
 }
 
 // patience is how long a run waits for another one that holds a lock.
@@ -256,7 +256,7 @@ const patience = 30 * time.Second
 
 // AwaitLock is Lock, and waits a while for a backup that is at work.
 func AwaitLock(ctx context.Context, dir backend.Dir) (*backend.Lock, error) {
-	return await(ctx, 50*time.Millisecond, func() (*backend.Lock, error) { return Lock(dir) })
+	return await(ctx, 50*time.Millisecond, func() (*backend.Lock, error) { return Lock(ctx, dir) })
 }
 
 func await(ctx context.Context, pause time.Duration, take func() (*backend.Lock, error)) (l *backend.Lock, err error) {
@@ -268,7 +268,7 @@ func await(ctx context.Context, pause time.Duration, take func() (*backend.Lock,
 }
 
 // TryLock reports whether this account could take the lock of the repository in dir now, and changes nothing.
-func TryLock(dir backend.Dir) error { return dir.TryLock(layout.LockName) }
+func TryLock(ctx context.Context, dir backend.Dir) error { return dir.TryLock(ctx, layout.LockName) }
 
 // Families returns the families of codecs in the repository, each with the name of one stored file.
 func (r *Repository) Families() map[codec.Family]string {

@@ -16,8 +16,8 @@ import (
 
 // SourceOf returns the file from which an increment was read, if that was the Data.fs at a resolved path on this host.
 // Otherwise it returns the zero value.
-func SourceOf(r history.Record, path string) filestorage.KnownFile {
-	host, _ := nodename.Get()
+func SourceOf(ctx context.Context, r history.Record, path string) filestorage.KnownFile {
+	host, _ := nodename.Get(ctx)
 	if r.Data == nil || r.Data.Source == nil || r.Host != history.Printable(host) ||
 		r.Entry.Path != history.Printable(path) {
 		return filestorage.KnownFile{}

@@ -17,7 +17,7 @@ func TestTheFileOfAnotherNodeIsNotTheSourceOfADataFs(t *testing.T) {
 		return history.Record{Entry: &history.Entry{Host: host, Path: path,
 			Data: &history.Data{Source: &history.Source{Inode: 7}}}}
 	}
-	require.EqualValues(t, 7, SourceOf(of(host, "/a/Data.fs"), "/a/Data.fs").Inode)
-	require.Zero(t, SourceOf(of(host, "/a/Data.fs"), "/b/Data.fs").Inode)
-	require.Zero(t, SourceOf(of(host+"2", "/a/Data.fs"), "/a/Data.fs").Inode)
+	require.EqualValues(t, 7, SourceOf(t.Context(), of(host, "/a/Data.fs"), "/a/Data.fs").Inode)
+	require.Zero(t, SourceOf(t.Context(), of(host, "/a/Data.fs"), "/b/Data.fs").Inode)
+	require.Zero(t, SourceOf(t.Context(), of(host+"2", "/a/Data.fs"), "/a/Data.fs").Inode)
 }

@@ -24,10 +24,7 @@ const (
 // A prune that fails counts as done too, so that it does not delay every backup of the day. It does not count if ctx
 // has ended, or if its error is of the kind fault.Busy or fault.Unreachable: then the next call tries again.
 func OncePerDay(ctx context.Context, repo backend.Dir, place string, log *slog.Logger, prune func() error) error {
-	now, err := clock.Now()
-	if err != nil {
-		return err
-	}
+	now := clock.Now(ctx)
 	isDone := func() bool {
 		last := hints.Read(ctx, repo, dailyHint).Pruned[place]
 		return now.Format(time.DateOnly) == last.In(now.Location()).Format(time.DateOnly)
@@ -35,7 +32,7 @@ func OncePerDay(ctx context.Context, repo backend.Dir, place string, log *slog.L
 	if isDone() {
 		return nil
 	}
-	lock, err := backend.LockFile(repo.Path(dailyLock), "prune")
+	lock, err := backend.LockFile(ctx, repo.Path(dailyLock), "prune")
 	if err != nil {
 		return err
 	}

@@ -4,19 +4,28 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 )
 
 var noLog = slog.New(slog.DiscardHandler)
 
+// stoppedAt returns a context whose clock shows an RFC 3339 time.
+func stoppedAt(t *testing.T, text string) context.Context {
+	now, err := time.Parse(time.RFC3339, text)
+	require.NoError(t, err)
+	return clock.With(t.Context(), clock.Stopped(now))
+}
+
 // prunes reports whether Daily calls its function for a place.
-func prunes(t *testing.T, repo backend.Dir, place string) (called bool) {
+func prunes(ctx context.Context, t *testing.T, repo backend.Dir, place string) (called bool) {
 	t.Helper()
-	require.NoError(t, OncePerDay(t.Context(), repo, place, noLog, func() error {
+	require.NoError(t, OncePerDay(ctx, repo, place, noLog, func() error {
 		called = true
 		return nil
 	}))
@@ -36,13 +45,12 @@ func TestEachPlaceIsPrunedOnceInALocalDay(t *testing.T) {
 		{"2026-03-02T00:02:00+02:00", "a", false},
 		{"2026-03-02T00:02:00+02:00", "b", true},
 	} {
-		t.Setenv("ZODBREPL_NOW", c.now)
-		require.Equal(t, c.want, prunes(t, repo, c.place), "%s at %s", c.place, c.now)
+		require.Equal(t, c.want, prunes(stoppedAt(t, c.now), t, repo, c.place), "%s at %s", c.place, c.now)
 	}
 }
 
 func TestWhichDailyPruneIsRepeated(t *testing.T) {
-	t.Setenv("ZODBREPL_NOW", "2026-03-01T12:00:00Z")
+	noon := stoppedAt(t, "2026-03-01T12:00:00Z")
 	for _, c := range []struct {
 		name              string
 		err               error
@@ -56,7 +64,7 @@ func TestWhichDailyPruneIsRepeated(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			repo := backend.Dir(t.TempDir())
-			ctx, stop := context.WithCancel(t.Context())
+			ctx, stop := context.WithCancel(noon)
 			defer stop()
 			require.ErrorIs(t, OncePerDay(ctx, repo, "a", noLog, func() error {
 				if c.stopped {
@@ -64,19 +72,19 @@ func TestWhichDailyPruneIsRepeated(t *testing.T) {
 				}
 				return c.err
 			}), c.err)
-			require.Equal(t, c.repeated, prunes(t, repo, "a"))
+			require.Equal(t, c.repeated, prunes(noon, t, repo, "a"))
 		})
 	}
 }
 
 func TestOneDailyPruneRunsAtATime(t *testing.T) {
-	t.Setenv("ZODBREPL_NOW", "2026-03-01T12:00:00Z")
+	noon := stoppedAt(t, "2026-03-01T12:00:00Z")
 	repo := backend.Dir(t.TempDir())
-	require.True(t, prunes(t, repo, "done"))
-	require.NoError(t, OncePerDay(t.Context(), repo, "a", noLog, func() error {
-		require.ErrorIs(t, OncePerDay(t.Context(), repo, "b", noLog, func() error { return nil }), fault.Busy)
-		require.False(t, prunes(t, repo, "done"), "it needs no lock")
+	require.True(t, prunes(noon, t, repo, "done"))
+	require.NoError(t, OncePerDay(noon, repo, "a", noLog, func() error {
+		require.ErrorIs(t, OncePerDay(noon, repo, "b", noLog, func() error { return nil }), fault.Busy)
+		require.False(t, prunes(noon, t, repo, "done"), "it needs no lock")
 		return nil
 	}))
-	require.True(t, prunes(t, repo, "b"))
+	require.True(t, prunes(noon, t, repo, "b"))
 }

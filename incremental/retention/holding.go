@@ -258,7 +258,7 @@ func warnOfHolds(log *slog.Logger, place backend.Source, record holds.Record, ob
 			warnOfDamage(log, place, finding.Kind(kind), h.Describe(record.At))
 		case record.IsOverdue(record.Holds[i]):
 			log.Warn("expired backups have been kept for a week", "repository", place, "err", h.Describe(record.At),
-				"next", h.Step)
+				"next", h.Remedy)
 		}
 	}
 }

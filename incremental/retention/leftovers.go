@@ -225,7 +225,7 @@ func (p *prune) unlistedBlobs(ctx context.Context, r *removal) error {
 
 	unlisted := func(name string, e fs.DirEntry) {
 		tid, err := blobstore.TIDOf(e)
-		changed, size := lastChange(e)
+		changed, size := lastChange(ctx, e)
 		if err == nil && !past.EndsBefore(tid) && p.now.Sub(changed) > 24*time.Hour {
 			r.others = append(r.others, name)
 			r.bytes += size
@@ -365,7 +365,7 @@ func (p *prune) expired(ctx context.Context, r *removal) error {
 		entries, err := dirlimit.ListIfAny(ctx, p.repo.Source(), dir)
 		for _, e := range entries {
 			name := strings.TrimPrefix(dir+"/"+e.Name(), "/")
-			changed, size := lastChange(e)
+			changed, size := lastChange(ctx, e)
 			if strings.HasSuffix(name, durable.QuarantineSuffix) && e.Type().IsRegular() && changed.Before(until) {
 				r.others, r.bytes = append(r.others, name), r.bytes+size
 				p.res.Expired++
@@ -382,13 +382,13 @@ func (p *prune) expired(ctx context.Context, r *removal) error {
 
 // lastChange returns when a file of this host was last written, renamed or linked, and its size. What is not known
 // counts as now.
-func lastChange(e fs.DirEntry) (time.Time, int64) {
+func lastChange(ctx context.Context, e fs.DirEntry) (time.Time, int64) {
 	fi, err := e.Info()
 	if err == nil {
 		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
-			return clock.LastChange(kernel.Changed(st), fi.ModTime()), fi.Size()
+			return clock.LastChange(ctx, kernel.Changed(st), fi.ModTime()), fi.Size()
 		}
 	}
-	now, _ := clock.Now() // the prune has failed without it
+	now := clock.Now(ctx)
 	return now.AddDate(1, 0, 0), 0
 }

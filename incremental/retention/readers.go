@@ -24,7 +24,7 @@ func findReaders(ctx context.Context, src backend.Source, dir string) (found rea
 		return found, fault.New(nil, "cannot determine which chains are being read").Because(err)
 	}
 	for _, r := range all {
-		if r.Expired() {
+		if r.Expired(ctx) {
 			found.dead = append(found.dead, r.File)
 		} else {
 			found.running = append(found.running, r)

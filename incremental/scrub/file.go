@@ -101,7 +101,7 @@ func File(ctx context.Context, o FileOptions) (res Result, err error) {
 	o.Name = o.Path
 	o.End = o.Applied.Position
 	if o.MaxTime > 0 {
-		now, _ := clock.Now() // without it, a round in turns clears no finding
+		now := clock.Now(ctx)
 		o.turn = readTurn(o.Path, now.UTC().Truncate(time.Second), o.MaxTime)
 	}
 	if res.Report, err = o.compare(ctx, c, newest); err != nil {

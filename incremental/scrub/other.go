@@ -116,7 +116,7 @@ func (o FileOptions) explain(ctx context.Context, newest []repository.Increment,
 	lost, _ := finding.Open(ctx, "", repo).Get(finding.LostTransactions)
 	c.Bytes, c.Refused.TID, c.IsStranger = continuity.Unlike, lost.TID, true
 	if last, ok := lastLogged(newest); ok {
-		c.End, c.IsStranger = last.Boundary(), !o.wrote(last)
+		c.End, c.IsStranger = last.Boundary(), !o.wrote(ctx, last)
 	}
 	c.Newest.TID = max(c.End.LastTID, newest[len(newest)-1].LastJournalTID())
 	if o.MaxTime > 0 {
@@ -166,13 +166,13 @@ func lastLogged(chain []repository.Increment) (repository.Increment, bool) {
 }
 
 // wrote reports whether an increment was made of the file at Path, also under another node name.
-func (o FileOptions) wrote(inc repository.Increment) bool {
+func (o FileOptions) wrote(ctx context.Context, inc repository.Increment) bool {
 	own, err := os.Stat(o.Path)
 	written, werr := os.Stat(inc.Entry.Entry.Path)
 	if err != nil || werr != nil || !os.SameFile(own, written) {
 		return false
 	}
-	host, _ := nodename.Get()
+	host, _ := nodename.Get(ctx)
 	stat, _ := own.Sys().(*syscall.Stat_t)
 	read := inc.Entry.Data.Source
 	return inc.Entry.Host == history.Printable(host) || read != nil && stat != nil && read.Inode == stat.Ino
@@ -192,7 +192,7 @@ func (o FileOptions) behind(ctx context.Context, r *Report, newest []repository.
 			o.Path, size, o.Applied.Position).Remedy("%s", o.rejoinStep())
 	case o.Applied.Position > 0, isNewest && r.End >= end.End:
 		return false, nil
-	case isLogged && o.wrote(last):
+	case isLogged && o.wrote(ctx, last):
 		err := o.explain(ctx, newest, fmt.Errorf("it has the backed-up bytes only up to position %d, and does not "+
 			"continue %s", r.End, end.File))
 		if isNewest && r.End >= last.End && catalog.IsJournal(end) && !errors.Is(err, repository.ErrWentBack) {

@@ -135,7 +135,7 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record, i
 		if head, err := v.repo.Log().Read(ctx, v.past.Head.Name); err == nil { // a new master may have no increment
 			e = &head
 		}
-		record.For(finding.Master{Epoch: e.Epoch, Data: e.Entry.Path})
+		record.For(ctx, finding.Master{Epoch: e.Epoch, Data: e.Entry.Path})
 	}
 	if !v.found.compared {
 		v.recordUncompared(ctx, record)

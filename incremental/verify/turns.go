@@ -45,10 +45,7 @@ func (v *verifier) takeTurn(ctx context.Context, chains []repository.Chain) erro
 	if !v.remembers() {
 		return nil
 	}
-	now, err := clock.Now()
-	if err != nil {
-		return err
-	}
+	now := clock.Now(ctx)
 	old := hints.ReadVerified(ctx, v.Local)
 	v.turn.Since, v.turn.Began = old.Since, now.UTC().Truncate(time.Second)
 	if v.MaxTime == 0 {
@@ -151,8 +148,8 @@ func (v *verifier) endTurn(ctx context.Context, took time.Duration) error {
 			Remedy("give this user write permission for %s\notherwise omit --max-time",
 				v.Local.Path(layout.HintsDir))
 	}
-	if now, err := clock.Now(); err == nil && v.first == nil {
-		hints.Verifications.Succeeded(ctx, v.Local, now.Add(-took), took, true)
+	if v.first == nil {
+		hints.Verifications.Succeeded(ctx, v.Local, clock.Now(ctx).Add(-took), took, true)
 	}
 	return nil
 }

@@ -211,6 +211,15 @@ var pipedKey = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`(?:--key |[?&]key=)(/dev/stdin|/(?:dev|proc/self)/fd/\d+)`)
 })
 
+// MarshalText implements encoding.TextMarshaler.
+func (s Step) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler. The step has the text, and no commands.
+func (s *Step) UnmarshalText(text []byte) error {
+	*s = Text(string(text))
+	return nil
+}
+
 // LogValue implements slog.LogValuer. A handler can complete the commands of a step that is logged as a value.
 func (s Step) LogValue() slog.Value { return slog.StringValue(s.String()) }
 

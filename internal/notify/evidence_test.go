@@ -36,7 +36,7 @@ func TestARunThatSucceedsIsNoRecoveryWhileAFindingStands(t *testing.T) {
 
 	s.config.Webhook, s.config.Ping, finding = "", s.url, missing("/found")
 	s.run(ends(nil))
-	s.notifier(io.Discard).Lookout().Ping(t.Context(), nil, "ok")
+	s.notifier(io.Discard).Lookout().Ping(s.ctx, nil, "ok")
 	paths, _ := s.take()
 	require.Equal(t, []string{"/secret/start", "/secret/fail", "/secret/fail"}, paths)
 }
@@ -66,7 +66,7 @@ func TestAChatShowsForeignTextAsText(t *testing.T) {
 func TestTheLevelOfTheLogDoesNotSilenceAWarning(t *testing.T) {
 	s := newSite(t)
 	n := s.notifier(io.Discard)
-	finish := n.Begin(t.Context())
+	finish := n.Begin(s.ctx)
 	log := slog.New(n.Handler(slog.NewTextHandler(failing{t}, &slog.HandlerOptions{Level: slog.LevelError})))
 	log.Warn("a standby lags")
 	finish(nil, "")

@@ -73,10 +73,8 @@ type Notifier struct {
 
 // New returns the Notifier of a run. Under cron it reads the record.
 func New(ctx context.Context, c Config) *Notifier {
-	now, err := clock.Now()
-	c.Terminal = c.Terminal || err != nil // nothing can be dated
 	c.Cron = c.Cron && !c.Terminal
-	n := &Notifier{Config: c, begun: now}
+	n := &Notifier{Config: c, begun: clock.Now(ctx)}
 	if c.Cron {
 		n.mailed, n.seen = n.read(ctx), map[string]report{}
 	}

@@ -18,11 +18,14 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify/hook"
+	"zodbrepl/internal/sys/clock"
 )
 
 // site is a database with its record, and a server that gets its notifications.
 type site struct {
 	t      *testing.T
+	ctx    context.Context // its clock shows now
+	now    time.Time
 	config Config
 	url    string
 	record []byte
@@ -35,8 +38,8 @@ type site struct {
 }
 
 func newSite(t *testing.T) *site {
-	t.Setenv("ZODBREPL_NOW", "2024-03-01T10:30:00Z")
-	s := &site{t: t, status: http.StatusOK}
+	s := &site{t: t, status: http.StatusOK, now: time.Date(2024, 3, 1, 10, 30, 0, 0, time.UTC)}
+	s.ctx = clock.With(t.Context(), func() time.Time { return s.now })
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -81,7 +84,7 @@ func (s *site) events() (events string) {
 func (s *site) notifier(stderr io.Writer) *Notifier {
 	c := s.config
 	c.Hooks = &hook.Runner{Data: "Data.fs"}
-	n := New(s.t.Context(), c)
+	n := New(s.ctx, c)
 	var to slog.Handler = slog.NewTextHandler(stderr, nil)
 	if c.JSONLog != nil {
 		to = c.JSONLog(stderr)
@@ -108,10 +111,10 @@ func missing(path string) error { return fault.New(nil, "%s does not exist", pat
 func (s *site) run(do operation) string {
 	var stderr bytes.Buffer
 	n := s.notifier(&stderr)
-	finish := n.Begin(s.t.Context())
+	finish := n.Begin(s.ctx)
 	role, err := do(n.Hooks)
 	finish(err, role)
-	n.End(s.t.Context(), err, &stderr, func(err error) string { return "zodbrepl: " + fault.Explain(err) + "\n" })
+	n.End(s.ctx, err, &stderr, func(err error) string { return "zodbrepl: " + fault.Explain(err) + "\n" })
 	return stderr.String()
 }
 
@@ -147,7 +150,7 @@ func TestAProblemIsReportedOnceAndItsEndOnce(t *testing.T) {
 		{"", busy, "", ""},
 	} {
 		if step.now != "" {
-			t.Setenv("ZODBREPL_NOW", step.now)
+			require.NoError(t, s.now.UnmarshalText([]byte(step.now)))
 		}
 		mail := s.run(step.do)
 		require.Contains(t, mail, step.mail, i)
@@ -220,7 +223,7 @@ func TestALookoutPingsAtATickThatIsAMomentEarly(t *testing.T) {
 	out := s.notifier(io.Discard).Lookout()
 	for _, ago := range []time.Duration{LookEvery - time.Millisecond, LookEvery / 2} {
 		out.pinged = time.Now().Add(-ago)
-		out.Ping(t.Context(), nil, "ok")
+		out.Ping(s.ctx, nil, "ok")
 	}
 	paths, _ := s.take()
 	require.Len(t, paths, 1)
@@ -238,7 +241,7 @@ func TestAnnouncedProblemsAreReportedOnceAndSoIsTheirEnd(t *testing.T) {
 	}{{nil, ""}, {[]Problem{disk}, "warning"}, {[]Problem{disk}, ""}, {[]Problem{full, disk}, "failure"},
 		{[]Problem{full, lag, disk}, "failure"}, {[]Problem{lag, disk}, ""}, {[]Problem{disk}, "recovery"},
 		{[]Problem{disk}, ""}, {nil, "recovery"}, {nil, ""}} {
-		s.notifier(io.Discard).Announce(t.Context(), "check", step.problems)
+		s.notifier(io.Discard).Announce(s.ctx, "check", step.problems)
 		require.Equal(t, step.event, s.events(), i)
 	}
 }
@@ -248,7 +251,7 @@ func TestALookoutReadsTheRecordOnlyAfterAChange(t *testing.T) {
 	s.config.Ping = s.url
 	out := s.notifier(io.Discard).Lookout()
 	for range 2 {
-		out.Ping(t.Context(), missing("/a"), "failing")
+		out.Ping(s.ctx, missing("/a"), "failing")
 	}
 	paths, _ := s.take()
 	require.Equal(t, []string{"/secret/fail"}, paths)
@@ -256,10 +259,10 @@ func TestALookoutReadsTheRecordOnlyAfterAChange(t *testing.T) {
 		err   error
 		event string
 	}{{nil, ""}, {missing("/a"), "failure"}, {missing("/b"), "failure"}, {nil, "recovery"}} {
-		out.ReportChange(t.Context(), step.err)
+		out.ReportChange(s.ctx, step.err)
 		require.Equal(t, step.event, s.events())
 		reads := s.reads
-		out.ReportChange(t.Context(), step.err)
+		out.ReportChange(s.ctx, step.err)
 		require.Equal(t, reads, s.reads)
 	}
 }

@@ -159,11 +159,8 @@ func (n *Notifier) publish(ctx context.Context, what news) {
 		})
 	}
 	all.Wait()
-	now, err := clock.Now()
-	if err != nil {
-		return
-	}
-	err = n.update(ctx, func(r record) {
+	now := clock.Now(ctx)
+	err := n.update(ctx, func(r record) {
 		for _, d := range ways {
 			d.enter(r, what, now)
 		}
@@ -199,7 +196,7 @@ func (d *delivery) enter(r record, what news, now time.Time) {
 
 // send sends a notification, and logs the error that it returns.
 func (n *Notifier) send(ctx context.Context, way string, what news, event string, warnings []string) error {
-	host, _ := nodename.Get()
+	host, _ := nodename.Get(ctx)
 	doc := Notification{Event: event, Operation: what.operation, Host: host, Storage: n.Hooks.Storage,
 		Data: n.Hooks.Data, Repository: plain.WithoutPassword(n.Hooks.Repository),
 		Summary:  n.subject(what.operation) + " on " + host + " " + what.verb(event, warnings),

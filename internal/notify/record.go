@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -122,7 +121,7 @@ const longBusy = 12 * time.Hour
 // lasting returns the error of a command as it is reported to people who are not at a terminal, or nil: a lock that
 // another run holds is no problem until each run has found it so for longBusy.
 func (n *Notifier) lasting(ctx context.Context, err error) error {
-	now, nerr := clock.Now()
+	now := clock.Now(ctx)
 	isBusy, key, since := fault.ExitCode(err) == 75, "busy "+n.Operation, now
 	failed := n.update(ctx, func(r record) {
 		switch at, known := r[key]; {
@@ -137,7 +136,7 @@ func (n *Notifier) lasting(ctx context.Context, err error) error {
 	})
 	waited := now.Sub(since)
 	switch {
-	case !isBusy, cmp.Or(failed, nerr) != nil: // it is not known for how long
+	case !isBusy, failed != nil: // it is not known for how long
 		return err
 	case waited < longBusy:
 		return nil

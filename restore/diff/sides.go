@@ -96,7 +96,7 @@ func OpenRepository(ctx context.Context, src backend.Source) (*Side, error) {
 			s.lineage, s.epoch, s.last = inc.Entry.Lineage, inc.Entry.Epoch, inc.Entry.Data.LastTID
 		}
 	}
-	s.ext, s.lease = filestorage.Extent{End: s.chain.End()}, repository.NewLease(src, s.chain.Increments...)
+	s.ext, s.lease = filestorage.Extent{End: s.chain.End()}, repository.NewLease(ctx, src, s.chain.Increments...)
 	return s, nil
 }
 

@@ -63,7 +63,7 @@ func Example() {
 		Poll: 10 * time.Millisecond})
 	fmt.Println(res.State, res.Epoch, err)
 	fmt.Println(<-accepted)
-	st, _, err := node.ReadState(master)
+	st, _, err := node.ReadState(ctx, master)
 	fmt.Println(st.Role, err)
 	// Output:
 	// handed-over 2 <nil>

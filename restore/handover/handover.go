@@ -201,7 +201,7 @@ func newHandover(o Options) (*handover, error) {
 // already reads which master this node is, and its offer, by its state and by the log of its repository. done: it has
 // handed over before.
 func (h *handover) already(ctx context.Context) (res Result, done bool, err error) {
-	st, ok, err := node.ReadState(h.Data)
+	st, ok, err := node.ReadState(ctx, h.Data)
 	if err != nil {
 		return res, false, err
 	}

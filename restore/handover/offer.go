@@ -97,7 +97,7 @@ func (h *handover) backUp(ctx context.Context) error {
 
 // judge asks whether the master may offer its role at the place to one of these standbys.
 func (h *handover) judge(ctx context.Context, s ...history.Successor) history.Verdict {
-	n := h.master.View("")
+	n := h.master.View(ctx, "")
 	return history.Judge(history.Handover, history.View{Node: n, Successors: s,
 		Log: repository.ReadLog(h.Place).Sight(ctx, n.Line, history.Hint{})})
 }

@@ -97,7 +97,7 @@ func (h *handover) refuseLocked(ctx context.Context, busy error) error {
 				next, res.Successor)
 		}
 	}
-	return fault.New(nil, "%s", what).Because(node.LockRefusal(h.Data, busy)).Remedy("%s", next)
+	return fault.New(nil, "%s", what).Because(node.LockRefusal(ctx, h.Data, busy)).Remedy("%s", next)
 }
 
 // rehearse reports the plan of a handover.

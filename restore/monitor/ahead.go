@@ -19,10 +19,7 @@ import (
 // dateMissing finds since when a copy lacks something that has a time of the future: since the first increment that
 // has it, or else since the last backup, which had everything.
 func (s *Status) dateMissing(ctx context.Context, places []Place) error {
-	now, err := clock.Now()
-	if err != nil {
-		return err
-	}
+	now := clock.Now(ctx)
 	var ahead []*Copy
 	for i := range s.Copies {
 		if c := &s.Copies[i]; c.Since.After(now) {
@@ -56,8 +53,8 @@ func (s *Status) dateMissing(ctx context.Context, places []Place) error {
 // madeAt returns when an entry was made. If that is in the future, it returns when the entry came to its source, by
 // the clock there.
 func madeAt(ctx context.Context, src backend.Source, r history.Record) time.Time {
-	now, err := clock.Now()
-	if err != nil || !r.Created.After(now) {
+	now := clock.Now(ctx)
+	if !r.Created.After(now) {
 		return r.Created
 	}
 	files, _ := src.List(ctx, history.Dir)

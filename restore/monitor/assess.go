@@ -202,7 +202,7 @@ func (a *assessment) assessProblem(c Copy) {
 		kind = triage.Unreadable
 	}
 	if c.Unknown || c.Problem != "" {
-		a.Add(kind.With(c.nextStep()), c.Where, "%s: %s", c.Where, c.Problem).Cause = cmp.Or(c.cause, c.Problem)
+		a.Add(kind.With(c.Next), c.Where, "%s: %s", c.Where, c.Problem).Cause = cmp.Or(c.cause, c.Problem)
 	}
 }
 

@@ -115,7 +115,7 @@ func TestTheProblemsFollowFromTheFacts(t *testing.T) {
 			v := s.Check(s.limits, now)
 			require.Len(t, v.Findings, len(c.want))
 			for i, f := range v.Findings {
-				require.Regexp(t, "(?s)^"+c.want[i], f.Level.String()+" "+f.Text+" "+f.Next)
+				require.Regexp(t, "(?s)^"+c.want[i], f.Level.String()+" "+f.Text+" "+f.Next.String())
 				require.Equal(t, v.Level, triage.Worst(v.Level, f.Level))
 			}
 		})

@@ -140,7 +140,7 @@ func (a Sites) Metrics() Metrics {
 // There are no other paths.
 func (b *Board) Handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, q *http.Request) {
 		all := b.Sites(time.Now())
 		var reading sync.WaitGroup // at the same time, as each may take a moment
 		for i := range all.Databases {
@@ -149,7 +149,7 @@ func (b *Board) Handler() http.Handler {
 			reading.Go(func() { s.Past = b.Pasts[s.Storage].Last() })
 		}
 		reading.Wait()
-		sendPage(w, all)
+		sendPage(w, q, all)
 	})
 	mux.Handle("GET /transactions", searchHandler(&b.searcher, b.Searches))
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {

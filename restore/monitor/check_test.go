@@ -35,7 +35,7 @@ func found(t *testing.T, v monitor.Verdict) (triage.Level, []string) {
 	t.Helper()
 	var texts []string
 	for _, f := range v.Findings {
-		require.NotEmpty(t, f.Next, f.Text)
+		require.NotEmpty(t, f.Next.String(), f.Text)
 		texts = append(texts, f.Text)
 	}
 	return v.Level, texts
@@ -77,7 +77,7 @@ func TestACheckOfAMasterFindsWhatIsNotCopied(t *testing.T) {
 	_, v = checkMaster(t, p, 3*time.Hour)
 	require.Len(t, v.Findings, 2)
 	for _, f := range v.Findings {
-		require.Contains(t, f.Next, "zodbrepl backup runs", "the standby has what its repository has")
+		require.Contains(t, f.Next.String(), "zodbrepl backup runs", "the standby has what its repository has")
 	}
 	p.Ship()
 	_, v = checkMaster(t, p, 3*time.Hour)
@@ -85,7 +85,7 @@ func TestACheckOfAMasterFindsWhatIsNotCopied(t *testing.T) {
 	require.Equal(t, triage.Critical, level)
 	require.Len(t, texts, 1)
 	require.Contains(t, texts[0], p.Data+" has been missing 3 transactions")
-	require.Contains(t, v.Findings[0].Next, "zodbrepl watch runs on the standby")
+	require.Contains(t, v.Findings[0].Next.String(), "zodbrepl watch runs on the standby")
 }
 
 func TestACheckOfAMasterAfterAPackGoesByTransactions(t *testing.T) {
@@ -122,7 +122,7 @@ func TestACheckFindsADataFsThatIsNotTheOneThatWasBackedUp(t *testing.T) {
 		require.Contains(t, texts[0], "Data.fs was replaced or rolled back")
 		_, err := incremental.Backup(t.Context(), incremental.BackupOptions{Data: p.G.Path(), Repository: p.Repo})
 		require.ErrorIs(t, err, fault.Diverged)
-		require.Equal(t, fault.Next(err), v.Findings[0].Next)
+		require.Equal(t, fault.Next(err), v.Findings[0].Next.String())
 		require.Len(t, s.Copies, 3)
 		for _, c := range s.Copies {
 			require.Zero(t, c.Missing, "it is no part of the same history")
@@ -165,7 +165,7 @@ func TestWhatACheckCannotReadIsUnknown(t *testing.T) {
 	require.True(t, s.Copies[1].Unknown)
 	require.Equal(t, "none", s.Condition.Name, "the master may go on")
 	require.Contains(t, s.Copies[1].Problem, "log: repository "+string(p.Shipped)+" does not exist")
-	require.Contains(t, s.Copies[1].Next, "whether its file system is mounted")
+	require.Contains(t, s.Copies[1].Next.String(), "whether its file system is mounted")
 
 	p.Grow(1)
 	_, v = checkMaster(t, p, 2*time.Hour)
@@ -176,7 +176,7 @@ func TestWhatACheckCannotReadIsUnknown(t *testing.T) {
 	level, texts = found(t, v)
 	require.Equal(t, triage.Critical, level)
 	require.Contains(t, texts[0], "the repository has no backup yet")
-	require.Contains(t, v.Findings[0].Next, "check its path and its mount")
+	require.Contains(t, v.Findings[0].Next.String(), "check its path and its mount")
 
 	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path()})
 	require.NoError(t, err)
@@ -250,7 +250,7 @@ func TestATargetOfTheSuccessorIsNoCopyOfAFormerMaster(t *testing.T) {
 		require.EqualValues(t, 2, *s.Others[0].OnlyHere)
 		require.Contains(t, v.Findings[0].Text, "only this host has 2 transactions")
 		require.Contains(t, s.Copies[1].Problem, "was promoted")
-		require.Contains(t, v.Findings[0].Next, "zodbrepl rejoin")
+		require.Contains(t, v.Findings[0].Next.String(), "zodbrepl rejoin")
 		m := monitor.Metrics{}
 		m.SetStatus("", s, v)
 		for name, values := range map[string]map[string]float64{"lag": m["zodbrepl_copy_lag_seconds"],
@@ -444,7 +444,7 @@ func TestACheckFindsAHostThatWentBack(t *testing.T) {
 		level, texts := found(t, v)
 		require.Equal(t, triage.Critical, level)
 		require.Contains(t, texts[0], "went back to an older state")
-		require.Contains(t, v.Findings[0].Next, "zodbrepl promote on a standby")
+		require.Contains(t, v.Findings[0].Next.String(), "zodbrepl promote on a standby")
 		require.Empty(t, s.Others, "there is no other host")
 	}
 	requireWentBack()
@@ -522,7 +522,7 @@ func TestWhatIsUnclearedIsWhatACheckFindsCritical(t *testing.T) {
 				return
 			}
 			require.EqualError(t, err, v.Findings[0].Text)
-			require.Equal(t, v.Findings[0].Next, fault.Next(err))
+			require.Equal(t, v.Findings[0].Next.String(), fault.Next(err))
 		})
 	}
 }

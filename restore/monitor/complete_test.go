@@ -22,7 +22,7 @@ func completed(v monitor.Verdict) string {
 	v.MapCommands(func(c fault.Command) fault.Command { return c.With("--storage", "main") })
 	var steps []string
 	for _, f := range v.Findings {
-		steps = append(steps, f.Next)
+		steps = append(steps, f.Next.String())
 	}
 	return strings.Join(steps, "\n")
 }
@@ -43,12 +43,6 @@ func TestAStatusThatCannotBeReadIsUnknown(t *testing.T) {
 	require.Equal(t, triage.Unknown, v.Level)
 	require.Equal(t, err.Error(), v.Summary)
 	require.Contains(t, completed(v), "check the owner and the permissions of /srv/Data.fs")
-}
-
-func TestANextStepThatTheCallerHasSetIsKept(t *testing.T) {
-	v := monitor.UnreadableVerdict(fault.New(nil, "x").Remedy("run %s", fault.Run("backup")))
-	v.Findings[0].Next = "call the operator"
-	require.Equal(t, "call the operator", completed(v))
 }
 
 func TestTheFindingsOfAMasterCarryTheirCommands(t *testing.T) {

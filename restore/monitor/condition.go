@@ -49,18 +49,12 @@ func (s *Status) MapCommands(change func(fault.Command) fault.Command) {
 		s.replace(c)
 	}
 	for i := range s.Copies {
-		c := &s.Copies[i]
-		c.step = c.nextStep().Map(change)
-		c.Next = c.step.String()
+		s.Copies[i].Next = s.Copies[i].Next.Map(change)
 	}
 	for i := range s.Held {
-		h := &s.Held[i]
-		h.Step = h.Step.Map(change)
-		h.Remedy = h.Step.String()
+		s.Held[i].Remedy = s.Held[i].Remedy.Map(change)
 	}
 	for i := range s.Notes {
-		n := &s.Notes[i]
-		n.Step = n.Step.Map(change)
-		n.Remedy = n.Step.String()
+		s.Notes[i].Remedy = s.Notes[i].Remedy.Map(change)
 	}
 }

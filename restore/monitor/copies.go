@@ -45,11 +45,11 @@ type Copy struct {
 	Size *int64 `json:"repository_bytes,omitempty"`
 	// Daily is what the deltas of the last days have added to a local repository each day, with their blobs, and
 	// FullAt when its disk is full if it goes on like that. Absent: its history is too short to tell.
-	Daily   *int64    `json:"daily_bytes,omitempty"`
-	FullAt  time.Time `json:"disk_full_at,omitzero"`
-	Problem string    `json:"problem,omitempty"` // why nothing arrives there, or is not known to
-	Next    string    `json:"remedy,omitempty"`
-	Unknown bool      `json:"is_unknown"` // it could not be read
+	Daily   *int64     `json:"daily_bytes,omitempty"`
+	FullAt  time.Time  `json:"disk_full_at,omitzero"`
+	Problem string     `json:"problem,omitempty"` // why nothing arrives there, or is not known to
+	Next    fault.Step `json:"remedy,omitzero"`
+	Unknown bool       `json:"is_unknown"` // it could not be read
 	// BlobsOut: the last backup has left out the blobs that Data.fs names.
 	BlobsOut bool `json:"lacks_new_blobs"`
 	// Verified is the time since which this host has read all that a repository had then, without a fault.
@@ -93,7 +93,6 @@ type Copy struct {
 	newest    repository.Boundary // that it has
 	locks     hints.Locks         // that this host sets there
 	lock      lockSample          // as read from the bucket
-	step      fault.Step          // Next with its commands
 	cause     string              // of the Problem, if a record or the recorded condition has it in other words
 	// keyDrilled is when the newest drill without a fault began in an encrypted repository, perhaps zero; nil for
 	// others. Only such a drill shows that somebody still has recovery.key.
@@ -113,7 +112,7 @@ const (
 
 // setProblem replaces the problem of a copy.
 func (c *Copy) setProblem(problem string, next fault.Step) {
-	c.Problem, c.Next, c.step, c.unlogged, c.cause = problem, next.String(), next, 0, ""
+	c.Problem, c.Next, c.unlogged, c.cause = problem, next, 0, ""
 }
 
 // isCondition reports whether the problem of a copy is the condition of the node, which is reported by itself.
@@ -140,8 +139,6 @@ func (c *Copy) setUnlogged(holds unlogged, next fault.Step) {
 	c.unlogged = holds
 }
 
-func (c Copy) nextStep() fault.Step { return stepOf(c.Next, c.step) }
-
 func (c Copy) verifyStep() fault.Step {
 	return fault.Stepf("for details: %s", fault.Run("verify", "-r", c.Where))
 }
@@ -155,7 +152,7 @@ func (c Copy) isCounted() bool { return c.newest.Position != 0 && !c.apart }
 // readCopies asks each place, and the standbys that follow it, how much it has of the Data.fs of this master. The
 // first place is the master's own repository.
 func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) error {
-	host, err := nodename.Get()
+	host, err := nodename.Get(ctx)
 	if err != nil {
 		return err
 	}
@@ -168,7 +165,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			st, sight, refusal = s.judgeLog(ctx, p.Source, st, false)
 			if repo = sight; sight.Known && p.Local != "" { // else it may not answer
 				s.readRuns(ctx, p, hints.Remembered...)
-				s.readLive(backend.Dir(p.Local))
+				s.readLive(ctx, backend.Dir(p.Local))
 				s.LastPack = patchstate.LastPack(ctx, backend.Dir(p.Local))
 				s.wantsPatches = patchstate.IsWanted(ctx, backend.Dir(p.Local))
 			}
@@ -304,7 +301,7 @@ func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i in
 	if own := places[0].Source; i == 0 {
 		err = hints.CheckLost(ctx, own, s.Data, s.blobs)
 		c.findRepozo(ctx, own)
-		s.explainEmptied(c, places)
+		s.explainEmptied(ctx, c, places)
 	} else {
 		c.setUnlogged(noBackupYet, fault.Stepf("if the target should have backups, check its path and its mount\n"+
 			"if the target is new, fill it: %s", fault.Run("ship", "--all", "--target", c.Where)))

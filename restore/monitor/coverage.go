@@ -32,7 +32,7 @@ func (c Copy) listsAllChains(src backend.Source) bool {
 
 // readCoverage sets how far back each repository reaches, and the Notes.
 func (s *Status) readCoverage(ctx context.Context, o StatusOptions) {
-	now, _ := clock.Now() // the command has failed without it
+	now := clock.Now(ctx)
 	site := coverage.Site{HasPatches: s.wantsPatches, Now: now}
 	if len(o.Places) > 0 {
 		site.Repository = backend.Dir(o.Places[0].Local)
@@ -56,7 +56,7 @@ func (s *Status) readCoverage(ctx context.Context, o StatusOptions) {
 	case site.Repository == "":
 	case s.isStandby():
 		if own := o.Places[0].Source; o.Source != nil && o.Source.String() != own.String() {
-			st, _, _ := node.ReadState(o.Data) // it was readable a moment ago
+			st, _, _ := node.ReadState(ctx, o.Data) // it was readable a moment ago
 			s.Notes = coverage.FormerRepository(ctx, own, site.Repository, st.Zeros, now)
 		}
 	case s.InOrder() && len(site.Copies) > 0:

@@ -29,7 +29,7 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 	if len(places) == 0 || places[0].Local == "" || s.Copies[0].Unknown { // it may be unresponsive
 		return
 	}
-	now, _ := clock.Now() // a command that needs the time fails without it
+	now := clock.Now(ctx)
 	for i := range s.Copies {
 		c := &s.Copies[i]
 		if c.Standby {
@@ -40,7 +40,7 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 			healings: of.Healings(ctx, now), isOwn: i == 0}
 		c.examined = e
 		c.IsUnrecorded = e.isOwn && s.Data != "" && !s.isStandby() &&
-			auditstate.Used{Data: s.Data}.Lacks(of.Repository, !e.present.Tried.IsZero())
+			auditstate.Used{Data: s.Data}.Lacks(ctx, of.Repository, !e.present.Tried.IsZero())
 		c.Complete = e.present.Since.UTC()
 		switch since := e.intact.Since.UTC(); {
 		case i == 0, !since.After(c.Verified): // measure has read the hints of a local repository
@@ -56,9 +56,9 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 }
 
 // explainEmptied keeps a person from beginning a new history in a repository that has had one.
-func (s *Status) explainEmptied(c *Copy, places []Place) {
+func (s *Status) explainEmptied(ctx context.Context, c *Copy, places []Place) {
 	own := backend.Dir(places[0].Local)
-	if own == "" || s.Data == "" || !(auditstate.Used{Data: s.Data}).Had(auditstate.OfOwn(own)) {
+	if own == "" || s.Data == "" || !(auditstate.Used{Data: s.Data}).Had(ctx, auditstate.OfOwn(own)) {
 		return
 	}
 	backup := fault.Run("backup")

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 )
@@ -21,7 +22,7 @@ func requireWarning(t *testing.T, v monitor.Verdict, pattern string) {
 	t.Helper()
 	require.Len(t, v.Findings, 1)
 	require.Equal(t, triage.Warning, v.Level)
-	require.Regexp(t, pattern, v.Findings[0].Text+" "+v.Findings[0].Next)
+	require.Regexp(t, pattern, v.Findings[0].Text+" "+v.Findings[0].Next.String())
 }
 
 func TestEvidenceOfAFailureOrOfRepeatedDamageIsAWarning(t *testing.T) {
@@ -41,7 +42,7 @@ func TestEvidenceOfAFailureOrOfRepeatedDamageIsAWarning(t *testing.T) {
 			require.NoError(t, err)
 		}
 		requireWarning(t, check(), "^"+where+" has repeated damage.* ends within 30 days$")
-		require.NoError(t, os.Remove(of.Repository.Path(of.File("healed"))))
+		require.NoError(t, os.Remove(of.Repository.Path(of.File(ctx, "healed"))))
 	}
 
 	own := auditstate.Of{Repository: p.Repo, Copy: p.Repo.String()}
@@ -68,7 +69,7 @@ func TestEvidenceIsShownAndJudgedByItsAge(t *testing.T) {
 	require.Len(t, s.Check(limits, first.Created.Add(31*day)).Findings, 4)
 
 	now := time.Now().Add(100 * day).UTC().Truncate(time.Second)
-	t.Setenv("ZODBREPL_NOW", now.Format(time.RFC3339))
+	ctx = clock.With(ctx, clock.Stopped(now))
 	type record = auditstate.Record
 	recent, old := now.Add(-2*day), now.Add(-60*day)
 	good, target := record{Since: recent}, auditstate.Of{Repository: p.Repo, Copy: p.Shipped.String()}
@@ -101,7 +102,9 @@ func TestEvidenceIsShownAndJudgedByItsAge(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			require.NoError(t, target.Write(ctx, auditstate.Present, c.present))
 			require.NoError(t, target.Write(ctx, auditstate.Intact, c.intact))
-			s, _ := checkMaster(t, p, 0)
+			s, err := readStatusIn(ctx, t, monitor.StatusOptions{Data: p.G.Path(), Places: []monitor.Place{
+				{Source: p.Repo, Local: string(p.Repo)}, {Source: p.Shipped, Local: string(p.Shipped)}}})
+			require.NoError(t, err)
 			require.Empty(t, s.Check(monitor.Limits{Verified: day}, now).Findings, "that limit judges no target")
 			v := s.Check(limits, now)
 			if c.warning == "" {

@@ -42,11 +42,11 @@ func (s *Status) readRecords(ctx context.Context, c *Copy, p Place, isOwn bool) 
 		record.Include(hints.Findings(ctx, backend.Dir(p.Local))...)
 	}
 	if isOwn && s.Data != "" { // no backup has moved them to Data.fs yet, or its account may not write there
-		for _, f := range damagereport.Unclaimed(record, s.Epoch) {
+		for _, f := range damagereport.Unclaimed(ctx, record, s.Epoch) {
 			s.Findings = append(s.Findings, RecordedFinding{damagereport.Inherited(f, s.Data), p.Source.String()})
 		}
 	}
-	record.For(s.master())
+	record.For(ctx, s.master())
 	s.addFindings(record, p.Source.String(), func(f finding.Finding) bool {
 		return isOwn && !damagereport.IsForwarded(f) || !f.Kind.IsOfNode()
 	})
@@ -111,7 +111,7 @@ func (s Status) KeepFindings(ctx context.Context, log *slog.Logger, repo backend
 		return // it may be an empty mount point
 	}
 	record := finding.Open(ctx, "", repo)
-	record.For(s.master())
+	record.For(ctx, s.master())
 	if s.server.Astray {
 		record.KeepAstray(ctx, log, data, s.server)
 		return
@@ -194,7 +194,7 @@ func (s Status) recorded(kind finding.Kind) RecordedFinding {
 func Uncleared(ctx context.Context, o StatusOptions) error {
 	a := assessment{Status: Status{Data: o.Data, blobs: o.Blobs}, List: new(triage.List)}
 	if o.Data != "" {
-		st, _, _ := node.ReadState(o.Data) // the role only selects the next step
+		st, _, _ := node.ReadState(ctx, o.Data) // the role only selects the next step
 		a.Role = string(st.Role)
 		a.readDataFindings(ctx)
 	}

@@ -41,9 +41,9 @@ func (s *Status) judgeFormerSource(ctx context.Context, o StatusOptions, st node
 	head := sight.Epochs[len(sight.Epochs)-1].Head
 	last, err := repository.ReadLog(o.Source).Read(ctx, head.Name)
 	fork, ferr := repository.ReadLog(o.Source).Before(ctx, promotion)
-	now, nerr := clock.Now()
+	now := clock.Now(ctx)
 	switch {
-	case err != nil || ferr != nil || nerr != nil: // it is not known
+	case err != nil || ferr != nil: // it is not known
 	case head != fork && last.Created.After(promotion.Created) && now.Sub(last.Created) < stillActive:
 		s.setUndelivered(c.about, fmt.Sprintf("the old master, %s, has made a backup into %s after the promotion of "+
 			"this host, at %s", last.Host, c.about, fault.Time(last.Created)),

@@ -72,10 +72,10 @@ func lastBefore(ctx context.Context, log *history.Log, full, last history.Record
 // at work meanwhile, that is not known: it may free as much as arrives. What one place has got arrives at the others,
 // too, so it is read once.
 func (g *growth) forecast(ctx context.Context, c *Copy, p Place) error {
-	now, err := clock.Now()
-	if err != nil || p.Local == "" || c.newest.Position == 0 {
-		return err
+	if p.Local == "" || c.newest.Position == 0 {
+		return nil
 	}
+	now := clock.Now(ctx)
 	if g.since.IsZero() {
 		*g = readGrowth(ctx, repository.ReadLog(p.Source), c.newest.Entry.Name, now)
 	}

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
 )
@@ -36,11 +37,10 @@ func (c counting) Open(ctx context.Context, name string) (io.ReadCloser, error) 
 }
 
 // grow adds deltas of a MiB to a master's repository, one every so often until now. It writes the log, whose last
-// entry ends where Data.fs does, the .dat, and empty data files.
-func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
+// entry ends where Data.fs does, the .dat, and empty data files. The clock of the result shows that time.
+func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) context.Context {
 	t.Helper()
 	first := p.Clock.Truncate(time.Second).Add(every)
-	t.Setenv("ZODBREPL_NOW", first.Add(time.Duration(count-1)*every).Format(time.RFC3339))
 	log := repository.OpenLog(p.Repo)
 	head := log.Sight(t.Context(), history.Line{}, history.Hint{}).Line().At
 	r, _, err := log.NewestIncrement(t.Context(), head)
@@ -70,13 +70,14 @@ func grow(t *testing.T, p *restoretest.Pair, count int, every time.Duration) {
 		dat = fmt.Appendf(dat, "%s %d %d %032d\n", data.File, data.Start, data.Position, 0)
 	}
 	require.NoError(t, os.WriteFile(dats[0], dat, 0o644))
+	return clock.With(t.Context(), clock.Stopped(e.Created))
 }
 
 // copyOf returns what the status of a master tells of its own repository, and how many entries were read for that.
-func copyOf(t *testing.T, p *restoretest.Pair) (monitor.Copy, int64) {
+func copyOf(ctx context.Context, t *testing.T, p *restoretest.Pair) (monitor.Copy, int64) {
 	t.Helper()
 	src := counting{p.Repo, new(atomic.Int64)}
-	s, err := readStatus(t, monitor.StatusOptions{Data: p.G.Path(),
+	s, err := readStatusIn(ctx, t, monitor.StatusOptions{Data: p.G.Path(),
 		Places: []monitor.Place{{Source: src, Local: string(p.Repo)}}})
 	require.NoError(t, err)
 	require.Empty(t, s.Copies[0].Problem)
@@ -87,8 +88,7 @@ func TestAStatusTellsHowFastARepositoryGrows(t *testing.T) {
 	for hours, daily := range map[int]int64{20: 0, 48: 24 << 20, 10 * 24: 24 << 20} {
 		p := restoretest.NewPair(t)
 		p.Step(1)
-		grow(t, p, hours, time.Hour)
-		c, _ := copyOf(t, p)
+		c, _ := copyOf(grow(t, p, hours, time.Hour), t, p)
 		if daily == 0 {
 			require.Nil(t, c.Daily, "a day has its quiet hours")
 			continue
@@ -101,13 +101,11 @@ func TestAStatusTellsHowFastARepositoryGrows(t *testing.T) {
 func TestTheCostOfAStatusDoesNotGrowWithTheHistory(t *testing.T) {
 	p := restoretest.NewPair(t)
 	p.Step(1)
-	grow(t, p, 2100, time.Minute)
-	c, few := copyOf(t, p)
+	c, few := copyOf(grow(t, p, 2100, time.Minute), t, p)
 	require.InEpsilon(t, 1440<<20, *c.Daily, 0.01)
 	require.Less(t, few, int64(50))
 	p.SetClock(p.Clock.Add(2100 * time.Minute))
-	grow(t, p, 500, time.Minute)
-	_, more := copyOf(t, p)
+	_, more := copyOf(grow(t, p, 500, time.Minute), t, p)
 	require.InDelta(t, few, more, 10)
 	require.Less(t, more, int64(50))
 }

@@ -16,7 +16,7 @@ func (s *Status) readHolds(ctx context.Context, src backend.Source) {
 	if slices.ContainsFunc(s.unread, func(u unreadRecord) bool { return u.where == src.String() }) {
 		return // that problem is reported
 	}
-	now, _ := clock.Now() // the command has failed without it
+	now := clock.Now(ctx)
 	record, err := holds.Read(ctx, src, now)
 	s.addUnread(src.String(), err)
 	s.Held = append(s.Held, record.Show(src.String())...)
@@ -26,7 +26,7 @@ func (s *Status) readHolds(ctx context.Context, src backend.Source) {
 func (a *assessment) assessHolds() {
 	for _, h := range a.Held {
 		if h.IsOverdue {
-			a.Add(triage.Held.With(h.Step), h.Repository, "%s: %s", h.Repository, h.Describe(a.now))
+			a.Add(triage.Held.With(h.Remedy), h.Repository, "%s: %s", h.Repository, h.Describe(a.now))
 		}
 	}
 }

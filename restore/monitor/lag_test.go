@@ -80,7 +80,7 @@ func TestPacksDoNotHideThatBackupsHaveStopped(t *testing.T) {
 func TestARepositoryThatHasBeenAwayNeedsOnlyABackup(t *testing.T) {
 	p := restoretest.Following(t)
 	used, disk, first := auditstate.Used{Data: p.G.Path()}, p.Dir+"/disk", p.Newest().Entry.Next()
-	used.NoteRepository(p.Repo)
+	used.NoteRepository(t.Context(), p.Repo)
 	restoretest.CopyDir(t, string(p.Repo), disk)
 	p.Step(1)
 	_, err := p.Watch()
@@ -88,16 +88,16 @@ func TestARepositoryThatHasBeenAwayNeedsOnlyABackup(t *testing.T) {
 	require.NoError(t, os.RemoveAll(string(p.Repo)))
 	restoretest.CopyDir(t, disk, string(p.Repo))
 
-	used.NoteDisk(p.Repo, first)
+	used.NoteDisk(t.Context(), p.Repo, first)
 	_, v := checkMaster(t, p, 24*time.Hour)
 	_, texts := found(t, v)
 	require.Contains(t, texts[0], "has been away")
 	require.Len(t, texts, 2, "and its lag")
 	for _, f := range v.Findings {
-		require.Regexp(t, "^[^\n]*: zodbrepl backup$", f.Next)
+		require.Regexp(t, "^[^\n]*: zodbrepl backup$", f.Next.String())
 	}
 
-	used.NoteDisk(p.Repo, history.Name{})
+	used.NoteDisk(t.Context(), p.Repo, history.Name{})
 	_, v = checkMaster(t, p, 0)
 	require.Contains(t, v.Findings[0].Text, "went back to an older state", "no other disk is recorded")
 }

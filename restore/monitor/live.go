@@ -194,7 +194,7 @@ func (l *Live) Trouble() (err error, isOver bool) {
 	next, all := fault.Step{}, l.Findings()
 	for _, f := range all {
 		if f.Level == triage.Critical {
-			texts, next = append(texts, f.Text), cmp.Or(next, f.step)
+			texts, next = append(texts, f.Text), cmp.Or(next, f.Next)
 		}
 	}
 	if texts != nil {
@@ -236,10 +236,10 @@ func (m Metrics) SetLive(storage string, l *Live) {
 }
 
 // readLive finds out whether a live backup into a local repository is running.
-func (s *Status) readLive(repo backend.Dir) {
+func (s *Status) readLive(ctx context.Context, repo backend.Dir) {
 	if running, err := repository.IsLive(repo); err == nil {
 		if running && s.Role == string(node.Promoted) { // a file server may keep the lock of the former master
-			running = !lockfile.HolderAt(repo.Path(lockfile.Running)).IsElsewhere()
+			running = !lockfile.HolderAt(repo.Path(lockfile.Running)).IsElsewhere(ctx)
 		}
 		s.Live = &running
 	}

@@ -95,5 +95,5 @@ func TestTheCommandsOfALiveBackupAreCompletedWhileItGoesOn(t *testing.T) {
 		return c.With("--storage", "main")
 	}
 	l.Paused(true)
-	require.Contains(t, l.Findings()[0].Next, "zodbrepl handover --cancel --storage main")
+	require.Contains(t, l.Findings()[0].Next.String(), "zodbrepl handover --cancel --storage main")
 }

@@ -36,7 +36,7 @@ func (c *Copy) readProtection(ctx context.Context, src backend.Source, full, new
 	if r.locks == nil || traits.Has(backend.IsPast) {
 		return
 	}
-	now, _ := clock.Now() // a command that needs the time fails without it
+	now := clock.Now(ctx)
 	if !r.isBrief {
 		r.memo.Lock = r.sampleLocks(ctx, full, newest, now)
 	}

@@ -46,14 +46,14 @@ const (
 func (s *Status) judgeLog(ctx context.Context, src backend.Source, st node.State, adopt bool) (node.State,
 	history.Sight, condition) {
 	log := repository.ReadLog(src)
-	vouches, err := st.Vouches(s.Data, adopt)
+	vouches, err := st.Vouches(ctx, s.Data, adopt)
 	if err == nil && !vouches { // as for a backup, the log shows what it has written
 		var m node.Master
 		m, err = node.OfMaster(ctx, s.Data, log)
 		st = m.State
 		st.Role = node.Promoted
 	}
-	self := st.View("")
+	self := st.View(ctx, "")
 	sight := log.Sight(ctx, self.Line, history.Hint{})
 	if err != nil {
 		sight.Err = err
@@ -192,8 +192,7 @@ func (s *Status) explainNewServer(host string, target history.Sight, st node.Sta
 	if own.unlogged != noBackupYet || !s.isOfAnother(host, target) || target.Line().At.Epoch < st.Epoch() {
 		return
 	}
-	own.step = fault.Stepf("if the master has moved here, or is lost for good, run once: %s\n"+
+	own.Next = fault.Stepf("if the master has moved here, or is lost for good, run once: %s\n"+
 		"otherwise correct the targets: another host or path writes to %s", fault.Run("backup", "--adopt"),
 		target.Place)
-	own.Next = own.step.String()
 }

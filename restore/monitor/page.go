@@ -80,7 +80,7 @@ func (s Site) forPage(now time.Time) page.Database {
 	}
 	for _, n := range st.Notes {
 		d.Advice = append(d.Advice, page.Advice{Where: n.Repository, Text: n.Message,
-			Next: strings.Split(n.Remedy, "\n")})
+			Next: strings.Split(n.Remedy.String(), "\n")})
 	}
 	if len(st.Copies) > 0 && st.Copies[0].Missing > 0 {
 		d.Waiting = st.Copies[0].Since

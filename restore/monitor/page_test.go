@@ -16,6 +16,7 @@ import (
 	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/monitor/page"
 	"zodbrepl/restore/node"
@@ -27,7 +28,7 @@ func TestForeignTextInThePageIsText(t *testing.T) {
 	const evil = "\"><script>alert(1)</script><img src=x onerror='alert(2)'>\u202eevil\x1b[2J\xff"
 	now := time.Now()
 	v := monitor.Verdict{Level: triage.Critical, Summary: evil, Findings: []monitor.Finding{
-		{Level: triage.Critical, Text: evil, Next: evil}}}
+		{Level: triage.Critical, Text: evil, Next: fault.Text(evil)}}}
 	s := monitor.Status{Data: evil, Role: evil, Lineage: evil, Copies: []monitor.Copy{{Where: evil, Problem: evil}}}
 	s.Drill = &repository.Drill{Repository: evil}
 	past := page.Past{Problem: evil, Recent: []page.Commit{{Time: now, User: evil, Description: evil}}}
@@ -79,7 +80,7 @@ func TestEachAlternativeOfANextStepHasItsLine(t *testing.T) {
 			report := monitor.Report{Message: "a\nnext: b", Next: c.next}
 			require.Equal(t, want, strings.Split(report.String(), "\n")[1:])
 
-			f := monitor.Finding{Level: triage.Critical, Text: "a problem", Next: c.next}
+			f := monitor.Finding{Level: triage.Critical, Text: "a problem", Next: fault.Text(c.next)}
 			site := monitor.Site{Verdict: monitor.Verdict{Findings: []monitor.Finding{f, f}}}
 			b, err := monitor.Page("bms1", monitor.Sites{Databases: []monitor.Site{site}}, time.Now())
 			require.NoError(t, err)

@@ -180,7 +180,7 @@ func (p *preflight) checkFollowed(ctx context.Context, v *triage.List) {
 
 // checkLater finds out whether a standby could write to its own repositories if it were promoted.
 func (p *preflight) checkLater(ctx context.Context, v *triage.List) {
-	n := p.state.View("")
+	n := p.state.View(ctx, "")
 	n.Role = history.Master
 	for _, s := range p.sites {
 		if !s.works || s.later == "" {

@@ -28,7 +28,7 @@ import (
 // checkNode finds out the role of the node, and whether this account can do its work on this host.
 func (p *preflight) checkNode(ctx context.Context, v *triage.List) {
 	var err error
-	if p.state, p.known, err = node.ReadState(p.Data); err != nil {
+	if p.state, p.known, err = node.ReadState(ctx, p.Data); err != nil {
 		fail(v, err)
 	}
 	f, err := durable.Open(p.Data, os.O_RDONLY, 0)

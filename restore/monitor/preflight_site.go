@@ -85,7 +85,7 @@ func (p *preflight) checkSite(ctx context.Context, v *triage.List, s *site) {
 	}
 	p.checkFree(v, place, facts, p.nextFull+p.newBlobs(ctx, place, local))
 	if local != "" {
-		p.checkDirectory(v, s, local)
+		p.checkDirectory(ctx, v, s, local)
 	}
 	if !slices.ContainsFunc(*v, func(f triage.Problem) bool { return f.Level != triage.OK }) {
 		v.Note(triage.OK, "", "%s can be written and read", place)
@@ -126,12 +126,12 @@ func isSameDisk(a, b string) bool {
 }
 
 // checkDirectory finds out whether all accounts that use a repository on this host can do so.
-func (p *preflight) checkDirectory(v *triage.List, s *site, dir string) {
+func (p *preflight) checkDirectory(ctx context.Context, v *triage.List, s *site, dir string) {
 	if err := durable.MustBeMounted(filepath.Join(dir, "blobs")); err != nil {
 		fail(v, err)
 	}
 	if s.where == p.Repository {
-		if err := repository.TryLock(backend.Dir(dir)); err != nil {
+		if err := repository.TryLock(ctx, backend.Dir(dir)); err != nil {
 			v.Add(triage.Failure.Early().With(fault.NextStep(err)), "", "%s", err)
 		}
 	}

@@ -76,8 +76,8 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 			r.ends = append(r.ends, seen.([]history.Name)...)
 		}
 		r.Source = listOnce(catalog.ShortLog(src, r.ends))
-		if now, err := clock.Now(); err == nil && r.file != "" {
-			r.memo.News, r.down = repository.ReadNews(ctx, src, now)
+		if r.file != "" {
+			r.memo.News, r.down = repository.ReadNews(ctx, src, clock.Now(ctx))
 			m, ok := r.readMemo(ctx)
 			if m.Where == r.memo.Where { // also if it is outdated
 				r.memo.Blobs = m.Blobs
@@ -92,7 +92,7 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 	}
 	var st node.State
 	if o.Data != "" {
-		st, _, _ = node.ReadState(o.Data) // the reading reports the error
+		st, _, _ = node.ReadState(ctx, o.Data) // the reading reports the error
 	}
 	if o.Source != nil {
 		o.Source = wrap(o.Source, func(r *recalled) (history.Ref, backend.Source) {

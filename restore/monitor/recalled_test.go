@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/restoretest"
@@ -27,6 +28,7 @@ type bucketPair struct {
 	t        *testing.T
 	s        *s3test.Server
 	to, from string
+	clock    func() time.Time // of read
 }
 
 func newBucketPair(t *testing.T, isEncrypted bool) bucketPair {
@@ -67,7 +69,7 @@ func (p bucketPair) follow(from backend.Place) {
 
 func (p bucketPair) read(o monitor.StatusOptions) monitor.Status {
 	p.s.Reset()
-	s, err := monitor.ReadStatus(p.t.Context(), o)
+	s, err := monitor.ReadStatus(clock.With(p.t.Context(), p.clock), o)
 	require.NoError(p.t, err)
 	return s
 }
@@ -179,7 +181,7 @@ func TestASteadyCheckOfABucketNotices(t *testing.T) {
 		p.Ship()
 		file := p.EntryOf(p.Newest()).Data.File
 		p.s.Delete("site/" + file)
-		t.Setenv("ZODBREPL_NOW", time.Now().Add(61*time.Minute).UTC().Format(time.RFC3339))
+		p.clock = clock.Stopped(time.Now().Add(61 * time.Minute))
 		for range 2 {
 			require.Contains(t, p.master().Copies[1].Problem, file+" is missing")
 		}

@@ -18,7 +18,7 @@ func (s *Status) findAstray(ctx context.Context) (bool, error) {
 		c := s.Copies[0]
 		if r, err := repository.ReadLog(c.place).Read(ctx, c.newest.Entry.Name); err == nil {
 			path, _ := incremental.ResolveData(s.Data)
-			known = repository.SourceOf(r, path)
+			known = repository.SourceOf(ctx, r, path)
 		}
 	}
 	server, err := filestorage.FindServer(ctx, s.Data, known)

@@ -28,6 +28,11 @@ import (
 // status is the same: it reports no process.
 func readStatus(t *testing.T, o monitor.StatusOptions) (monitor.Status, error) {
 	t.Helper()
+	return readStatusIn(t.Context(), t, o)
+}
+
+func readStatusIn(ctx context.Context, t *testing.T, o monitor.StatusOptions) (monitor.Status, error) {
+	t.Helper()
 	if o.Data != "" {
 		if lock, err := os.OpenFile(o.Data+".lock", os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600); err == nil {
 			defer lock.Close()
@@ -35,7 +40,7 @@ func readStatus(t *testing.T, o monitor.StatusOptions) (monitor.Status, error) {
 			require.NoError(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX))
 		}
 	}
-	return monitor.ReadStatus(t.Context(), o)
+	return monitor.ReadStatus(ctx, o)
 }
 
 func statusOf(t *testing.T, data string, source backend.Source) monitor.Status {

@@ -27,7 +27,7 @@ func (s *Status) countJournal(ctx context.Context, src backend.Source, head hist
 	if err != nil || first == 0 || time.Since(first.Time()).Abs() < underWay {
 		return
 	}
-	if now, _, err := node.ReadState(s.Data); err == nil && now.Applied != st.Applied {
+	if now, _, err := node.ReadState(ctx, s.Data); err == nil && now.Applied != st.Applied {
 		return // watch applies it
 	}
 	s.PendingBytes, s.BehindSince = journal.End-st.Applied.Position, earlier(first.Time(), time.Now()).UTC()

@@ -28,22 +28,10 @@ type Limits struct {
 type Finding struct {
 	Level triage.Level `json:"level"`
 	Text  string       `json:"finding"`
-	Next  string       `json:"remedy,omitempty"`
+	Next  fault.Step   `json:"remedy,omitzero"`
 
-	step  fault.Step // Next with its commands
-	about string     // the Where of the copy that it concerns; "": none
+	about string // the Where of the copy that it concerns; "": none
 }
-
-// stepOf returns the step that belongs to the text of a Next field. The exported field decides: another package may
-// have set it, and then it is a step without commands.
-func stepOf(next string, step fault.Step) fault.Step {
-	if step.String() == next {
-		return step
-	}
-	return fault.Text(next)
-}
-
-func (f Finding) nextStep() fault.Step { return stepOf(f.Next, f.step) }
 
 // Measure is a number for the monitoring system, in seconds.
 type Measure struct {
@@ -92,7 +80,7 @@ type Verdict struct {
 func verdictOf(problems triage.List, summary string) Verdict {
 	v := Verdict{Summary: summary}
 	for _, p := range problems.Distinct() {
-		v.Findings = append(v.Findings, Finding{p.Level, p.Text, p.Next.String(), p.Next, p.About})
+		v.Findings = append(v.Findings, Finding{p.Level, p.Text, p.Next, p.About})
 	}
 	if len(v.Findings) > 0 {
 		v.Level, v.Summary = v.Findings[0].Level, v.Findings[0].Text
@@ -103,7 +91,7 @@ func verdictOf(problems triage.List, summary string) Verdict {
 // listOf is the reverse of verdictOf.
 func listOf(findings []Finding) (problems triage.List) {
 	for _, f := range findings {
-		problems = append(problems, triage.Problem{Level: f.Level, About: f.about, Text: f.Text, Next: f.nextStep()})
+		problems = append(problems, triage.Problem{Level: f.Level, About: f.about, Text: f.Text, Next: f.Next})
 	}
 	return problems
 }
@@ -119,8 +107,6 @@ func UnreadableVerdict(err error) Verdict {
 // that select the database.
 func (v *Verdict) MapCommands(change func(fault.Command) fault.Command) {
 	for i := range v.Findings {
-		f := &v.Findings[i]
-		f.step = f.nextStep().Map(change)
-		f.Next = f.step.String()
+		v.Findings[i].Next = v.Findings[i].Next.Map(change)
 	}
 }

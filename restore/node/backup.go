@@ -10,26 +10,26 @@ import (
 // Backup calls incremental.Backup with the state of the Data.fs, so that a promoted node backs up in its own epoch,
 // and a standby refuses.
 func Backup(ctx context.Context, o incremental.BackupOptions) (incremental.BackupResult, error) {
-	st, ok, err := ReadState(o.Data)
+	st, ok, err := ReadState(ctx, o.Data)
 	if err != nil {
 		return incremental.BackupResult{}, err
 	}
 	if err := st.Rejoin.Unfinished(o.Data); err != nil {
 		return incremental.BackupResult{}, err
 	}
-	switch vouches, err := st.Vouches(o.Data, o.Adopt); {
+	switch vouches, err := st.Vouches(ctx, o.Data, o.Adopt); {
 	case err != nil:
 		return incremental.BackupResult{}, err
 	case vouches:
-		o.Node, o.Zeros = st.View(""), st.Zeros
+		o.Node, o.Zeros = st.View(ctx, ""), st.Zeros
 	}
 	if ok && st.Role == Standby { // whatever there is of its Data.fs and of the repository
-		v := history.Judge(history.Backup, history.View{Node: st.View("")})
+		v := history.Judge(history.Backup, history.View{Node: st.View(ctx, "")})
 		return incremental.BackupResult{}, incremental.Refusal(v)
 	}
 	res, err := incremental.Backup(ctx, o)
 	if err == nil && st.isOlder {
-		migrateMaster(o.Data, o.Log)
+		migrateMaster(ctx, o.Data, o.Log)
 	}
 	return res, err
 }

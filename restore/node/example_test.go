@@ -22,12 +22,12 @@ func Example() {
 		panic(err)
 	}
 
-	_, ok, err := node.ReadState(data)
+	_, ok, err := node.ReadState(context.Background(), data)
 	fmt.Println(ok, err) // a master that never was a standby
 
 	err = node.State{Role: node.Standby, Condition: node.ConditionOf(nil)}.Write(data)
 	fmt.Println(err)
-	st, ok, err := node.ReadState(data)
+	st, ok, err := node.ReadState(context.Background(), data)
 	fmt.Println(st.Role, st.Condition.Name, ok, err)
 
 	_, err = node.Backup(context.Background(), incremental.BackupOptions{Data: data, Repository: backend.Dir(dir)})

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -42,7 +43,7 @@ func SteppedAside(data string) error {
 }
 
 // LockRefusal returns the refusal for an error of filestorage.AcquireLock. It names the process that holds the lock.
-func LockRefusal(data string, err error) error {
+func LockRefusal(ctx context.Context, data string, err error) error {
 	var locked *filestorage.LockedError
 	if !errors.As(err, &locked) {
 		e := fault.New(nil, "cannot create the lock of %s", data).Because(err).Keeping("nothing was changed")
@@ -53,7 +54,7 @@ func LockRefusal(data string, err error) error {
 	}
 	e := fault.New(fault.Refused, "%s is in use by %s (a ZEO server, a watch or another run)", data, locked.Holder()).
 		Because(err).Keeping("nothing was changed")
-	if st, _, _ := ReadState(data); st.Role == Standby {
+	if st, _, _ := ReadState(ctx, data); st.Role == Standby {
 		return e.Remedy("identify the process: %s\nif it is ZEO, stop it: this host is a standby\n"+
 			"if it is watch, start no second one; only rejoin and repair pause that of the service, so otherwise "+
 			"stop watch first", locked.Find())

@@ -22,7 +22,7 @@ func OfMaster(ctx context.Context, data string, log *history.Log) (m Master, err
 	if sight.Err != nil {
 		return m, sight.Err
 	}
-	host, path, err := identity(data)
+	host, path, err := identity(ctx, data)
 	if err != nil {
 		return m, err
 	}

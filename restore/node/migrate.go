@@ -13,15 +13,15 @@ import (
 )
 
 // decode decodes the state of the Data.fs at the path data, also one of the first release.
-func (s *State) decode(doc []byte, data string) error {
-	today, err := legacy.State(doc, data)
+func (s *State) decode(ctx context.Context, doc []byte, data string) error {
+	today, err := legacy.State(ctx, doc, data)
 	if err != nil {
 		return err
 	}
 	if s.isOlder = today != nil; !s.isOlder {
 		return strictjson.Decode(doc, s)
 	}
-	if s.Host, s.Data, err = identity(data); err != nil {
+	if s.Host, s.Data, err = identity(ctx, data); err != nil {
 		return err
 	}
 	return strictjson.Decode(today, s)
@@ -43,9 +43,9 @@ func (s *State) Migrate(data string, log *slog.Logger) error {
 
 // migrateMaster is Migrate for a master, whose server has the lock. Its state is read again, since a backup may have
 // taken hours. log may be nil.
-func migrateMaster(data string, log *slog.Logger) {
+func migrateMaster(ctx context.Context, data string, log *slog.Logger) {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
-	st, _, err := ReadState(data)
+	st, _, err := ReadState(ctx, data)
 	if err == nil && st.Role == Promoted {
 		err = st.Migrate(data, log)
 	}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -127,7 +128,7 @@ func StatePath(data string) string { return data + stateExt }
 
 // ReadState returns the state of the Data.fs at the path data. ok is false when there is none. A file that is not
 // exactly one valid state is an error that has a remedy.
-func ReadState(data string) (s State, ok bool, err error) {
+func ReadState(ctx context.Context, data string) (s State, ok bool, err error) {
 	b, err := durable.ReadFile(StatePath(data), maxState)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, false, nil
@@ -137,7 +138,7 @@ func ReadState(data string) (s State, ok bool, err error) {
 	}
 	if format := strictjson.Format(b); format > StateFormat {
 		err = fault.Later(nil, "a state", format, StateFormat)
-	} else if err = s.decode(b, data); err == nil {
+	} else if err = s.decode(ctx, b, data); err == nil {
 		err = s.validate()
 	}
 	if err == nil {
@@ -210,8 +211,8 @@ func (s State) Epoch() int {
 
 // Identify gives the state of the Data.fs at the path data an id of its own, unless it has one from this host and
 // path.
-func (s *State) Identify(data string) error {
-	host, path, err := identity(data)
+func (s *State) Identify(ctx context.Context, data string) error {
+	host, path, err := identity(ctx, data)
 	if err == nil && (s.Node == "" || !s.isOf(host, path)) {
 		s.Host, s.Data = host, path
 		s.Node, s.Promoting = uuid.NewString(), nil // a promotion belongs to the node from which the state was copied
@@ -223,15 +224,15 @@ func (s State) isOf(host, path string) bool { return s.Host == host && s.Data ==
 
 // Vouches reports whether the state tells what this host is to the log of a repository: it was written here for the
 // Data.fs at the path data. Otherwise it may be a copy, and the log alone tells, until the host adopts the history.
-func (s State) Vouches(data string, adopt bool) (bool, error) {
-	host, path, err := identity(data)
+func (s State) Vouches(ctx context.Context, data string, adopt bool) (bool, error) {
+	host, path, err := identity(ctx, data)
 	return err == nil && s.Lineage != "" && (adopt || s.isOf(host, path)), err
 }
 
 // identity returns the host and the path of the Data.fs at the path data, as a state and a log have them.
-func identity(data string) (host, path string, err error) {
+func identity(ctx context.Context, data string) (host, path string, err error) {
 	if path, err = incremental.ResolveData(data); err == nil {
-		host, err = nodename.Get()
+		host, err = nodename.Get(ctx)
 	}
 	return host, path, err
 }
@@ -255,9 +256,9 @@ func (s State) Line() history.Line {
 
 // View returns the node as the judge sees it. acceptance is the one in its standby status of the repository in
 // question, "" for none.
-func (s State) View(acceptance string) history.Node {
+func (s State) View(ctx context.Context, acceptance string) history.Node {
 	n := history.Node{ID: s.Node, Host: history.Printable(s.Host), Path: history.Printable(s.Data), Lineage: s.Lineage,
-		Role: history.Standby, Line: s.Line(), Acceptance: acceptance, Named: nodename.IsConfigured()}
+		Role: history.Standby, Line: s.Line(), Acceptance: acceptance, Named: nodename.IsConfigured(ctx)}
 	if s.Role == Promoted {
 		n.Role = history.Master
 	}

@@ -93,7 +93,7 @@ func TestReadStateRefusesWhateverIsNotExactlyOneState(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			data := filepath.Join(t.TempDir(), "Data.fs")
 			require.NoError(t, os.WriteFile(StatePath(data), []byte(doc), 0o644))
-			_, ok, err := ReadState(data)
+			_, ok, err := ReadState(t.Context(), data)
 			require.ErrorContains(t, err, StatePath(data))
 			require.False(t, ok)
 			require.NotEmpty(t, fault.Next(err))
@@ -103,7 +103,7 @@ func TestReadStateRefusesWhateverIsNotExactlyOneState(t *testing.T) {
 	}
 	data := filepath.Join(t.TempDir(), "Data.fs")
 	require.NoError(t, os.WriteFile(StatePath(data), []byte(good), 0o644))
-	_, ok, err := ReadState(data)
+	_, ok, err := ReadState(t.Context(), data)
 	require.NoError(t, err)
 	require.True(t, ok)
 }
@@ -123,16 +123,16 @@ func TestTheTimelineOfANodeEndsWithWhatIsApplied(t *testing.T) {
 
 func TestACopyOfAStateGetsAnIDOfItsOwn(t *testing.T) {
 	var st State
-	require.NoError(t, st.Identify("/srv/Data.fs"))
+	require.NoError(t, st.Identify(t.Context(), "/srv/Data.fs"))
 	id := st.Node
 	require.NotEmpty(t, id)
-	require.NoError(t, st.Identify("/srv/Data.fs"))
+	require.NoError(t, st.Identify(t.Context(), "/srv/Data.fs"))
 	require.Equal(t, id, st.Node)
 	moved := st
-	require.NoError(t, moved.Identify("/srv/copy/Data.fs"))
+	require.NoError(t, moved.Identify(t.Context(), "/srv/copy/Data.fs"))
 	require.NotEqual(t, id, moved.Node)
 	st.Host = "another"
-	require.NoError(t, st.Identify("/srv/Data.fs"))
+	require.NoError(t, st.Identify(t.Context(), "/srv/Data.fs"))
 	require.NotEqual(t, id, st.Node)
 }
 
@@ -167,7 +167,7 @@ func FuzzReadState(f *testing.F) {
 		if err := os.WriteFile(StatePath(data), b, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		s, ok, err := ReadState(data)
+		s, ok, err := ReadState(t.Context(), data)
 		if err != nil {
 			require.False(t, ok)
 			require.NotEmpty(t, fault.Next(err))
@@ -176,7 +176,7 @@ func FuzzReadState(f *testing.F) {
 		require.True(t, ok)
 		require.True(t, s.Applied.Position >= 0 && s.Applied.validate() == nil)
 		require.NoError(t, s.Write(data))
-		again, _, err := ReadState(data)
+		again, _, err := ReadState(t.Context(), data)
 		require.NoError(t, err)
 		require.Equal(t, s.Applied.Position, again.Applied.Position)
 		require.Equal(t, s.Next == nil, again.Next == nil)

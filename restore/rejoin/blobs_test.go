@@ -262,7 +262,7 @@ func TestTheNextStepNamesTheBlobDirectory(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, res.Next, " --blobs "+f.MasterBlobs())
 	}
-	st, _, err := node.ReadState(f.Former)
+	st, _, err := node.ReadState(t.Context(), f.Former)
 	require.NoError(t, err)
 	require.Contains(t, st.Condition.Next, " --blobs "+f.MasterBlobs())
 	require.Equal(t, f.MasterBlobs(), st.Blobs.Directory)

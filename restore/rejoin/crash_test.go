@@ -49,7 +49,7 @@ func TestARejoinThatIsKilledAnywhereLosesNothingAndCanBeRepeated(t *testing.T) {
 					t,
 				)
 
-				st, ok, err := node.ReadState(f.Former)
+				st, ok, err := node.ReadState(t.Context(), f.Former)
 				require.NoError(t, err)
 				begun := i >= indexIn(points, "intended")
 				require.Equal(t, begun, ok, "the role is given up only when all is kept")
@@ -85,7 +85,7 @@ func TestARejoinThatIsKilledAnywhereLosesNothingAndCanBeRepeated(t *testing.T) {
 
 				res, err := f.Rejoin()
 				require.NoError(t, err)
-				st, _, err = node.ReadState(f.Former)
+				st, _, err = node.ReadState(t.Context(), f.Former)
 				require.NoError(t, err)
 				require.NotEmpty(t, st.Rejoin.Saved)
 				if point != "rejoined" {

@@ -37,7 +37,7 @@ func (r *rejoin) carryOut(ctx context.Context) error {
 		Blobs:  r.blobsOf(),
 		Rejoin: &node.Rejoined{Time: r.Now().UTC(), Common: res.Common, Epoch: r.epoch(), Pending: true},
 	}
-	if err := st.Identify(r.Data); err != nil {
+	if err := st.Identify(ctx, r.Data); err != nil {
 		return err
 	}
 	if res.Applied != nil {

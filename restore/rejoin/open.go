@@ -17,7 +17,7 @@ import (
 // lock keeps servers, watches and the promotion of a standby from Data.fs until release is called. A dry run keeps
 // nobody away: a ZEO server that is started meanwhile must get the lock. Then release fails, as the answer may be
 // wrong.
-func (r *rejoin) lock() (release func() error, err error) {
+func (r *rejoin) lock(ctx context.Context) (release func() error, err error) {
 	_, noData := os.Lstat(r.Data)
 	_, noState := os.Lstat(node.StatePath(r.Data))
 	if errors.Is(noData, fs.ErrNotExist) && errors.Is(noState, fs.ErrNotExist) {
@@ -28,25 +28,25 @@ func (r *rejoin) lock() (release func() error, err error) {
 		return nil, node.SteppedAside(r.Data)
 	}
 	if r.DryRun {
-		return r.unused, r.unused()
+		return func() error { return r.unused(ctx) }, r.unused(ctx)
 	}
 	lock, err := filestorage.AcquireLock(r.Data)
 	if err != nil {
-		return nil, node.LockRefusal(r.Data, err)
+		return nil, node.LockRefusal(ctx, r.Data, err)
 	}
 	return lock.Release, nil
 }
 
-func (r *rejoin) unused() error {
+func (r *rejoin) unused(ctx context.Context) error {
 	if err := filestorage.CheckLock(r.Data); err != nil {
-		return node.LockRefusal(r.Data, err)
+		return node.LockRefusal(ctx, r.Data, err)
 	}
 	return nil
 }
 
 // notPromoted refuses when this node was promoted since its state was read: a master's promotion needs no lock.
-func (r *rejoin) notPromoted() error {
-	st, _, err := node.ReadState(r.Data)
+func (r *rejoin) notPromoted(ctx context.Context) error {
+	st, _, err := node.ReadState(ctx, r.Data)
 	if err == nil && (st.Role != r.state.Role || st.Epoch() != r.state.Epoch() ||
 		st.Applied.Boundary.Boundary != r.state.Applied.Boundary.Boundary) {
 		err = fault.New(fault.Busy, "%s was promoted while it was compared", r.Data).Keeping("nothing was changed").

@@ -56,7 +56,7 @@ func (r *rejoin) plan(ctx context.Context) error {
 		}
 		r.Log.Info("a journal is not part of the new history", "repository", r.Source, "err", err)
 	}
-	lease := repository.NewLease(r.Source, inc)
+	lease := repository.NewLease(ctx, r.Source, inc)
 	defer lease.Release()
 	if err := r.compare(ctx); err != nil {
 		return lease.Explain(ctx, err)
@@ -111,7 +111,7 @@ func (r *rejoin) has(ctx context.Context, head, e history.Ref) bool {
 // only its Data.fs may have left it. The error is Refused only when this node itself is the newest master: a script
 // lets its server start then.
 func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err error) {
-	n, log := r.state.View(""), r.log.Sight(ctx, r.state.Line(), history.Hint{})
+	n, log := r.state.View(ctx, ""), r.log.Sight(ctx, r.state.Line(), history.Hint{})
 	if r.stateless && log.Err == nil {
 		if n, err = r.master(ctx); err != nil {
 			return head, false, node.Unreadable(err)
@@ -160,7 +160,7 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 // hasMasterLeft reports whether the master has moved from this host and path to another.
 func (r *rejoin) hasMasterLeft(ctx context.Context, log history.Sight) (bool, error) {
 	var here node.State
-	if err := here.Identify(r.Data); err != nil {
+	if err := here.Identify(ctx, r.Data); err != nil {
 		return false, err
 	}
 	return continuity.HasMovedFrom(ctx, r.log, log, here.Host, here.Data)
@@ -207,7 +207,7 @@ func (r *rejoin) mustHaveNewest(ctx context.Context, e history.Epoch) error {
 func (r *rejoin) master(ctx context.Context) (history.Node, error) {
 	m, err := node.OfMaster(ctx, r.Data, r.log)
 	if m.Owns {
-		return m.View(""), err
+		return m.View(ctx, ""), err
 	}
 	n := history.Node{Role: history.Master}
 	n.At.Epoch = 1

@@ -92,7 +92,7 @@ func TestRejoinRefuses(t *testing.T) {
 			t.Cleanup(func() { l.Release() })
 		}, fault.Refused, "in use by process"},
 		{"a promotion under way", func(t *testing.T, f *restoretest.Failover) {
-			l, err := node.AnnouncePromotion(f.Former)
+			l, err := node.AnnouncePromotion(t.Context(), f.Former)
 			require.NoError(t, err)
 			t.Cleanup(func() { l.Close() })
 		}, fault.Refused, "being promoted"},

@@ -127,7 +127,7 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 		return res, err
 	}
 	r := &rejoin{Options: o}
-	release, err := r.lock()
+	release, err := r.lock(ctx)
 	if err != nil {
 		return res, err
 	}
@@ -136,7 +136,7 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 		err = errors.Join(err, release())
 	}()
 	there := false
-	if r.state, there, err = node.ReadState(o.Data); err != nil {
+	if r.state, there, err = node.ReadState(ctx, o.Data); err != nil {
 		return res, err
 	}
 	r.stateless = !there
@@ -160,7 +160,7 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 		return r.res, nil
 	}
 	crashpoint.At(ctx, "planned")
-	if err := r.notPromoted(); err != nil {
+	if err := r.notPromoted(ctx); err != nil {
 		return r.res, err
 	}
 	if err := r.state.Migrate(r.Data, r.Log); err != nil {

@@ -111,7 +111,7 @@ func (d *duo) committed(data string) []byte {
 
 // requireKept requires that every byte of the former master is common or kept.
 func (d *duo) requireKept(before []byte, former string) {
-	st, ok, err := node.ReadState(former)
+	st, ok, err := node.ReadState(context.Background(), former)
 	require.NoError(d.t, err)
 	require.True(d.t, ok)
 	require.NotNil(d.t, st.Rejoin)

@@ -85,7 +85,7 @@ func Data(ctx context.Context, o DataOptions) (res Result, err error) {
 
 // examine compares Data.fs with its backups, and keeps the good bytes.
 func (r *dataRepair) examine(ctx context.Context) (scrub.Result, error) {
-	applied, err := node.AppliedTo(r.Path)
+	applied, err := node.AppliedTo(ctx, r.Path)
 	if err != nil {
 		return scrub.Result{}, err
 	}
@@ -243,7 +243,7 @@ func (r *dataRepair) restore(ctx context.Context, good filestorage.Reader, range
 		return r.unwritable(r.Path, err)
 	}
 	defer f.Close()
-	if r.res.Saved, err = save(r.Path, scrub.Tolerant(filestorage.OSFile{File: f}), ranges); err != nil {
+	if r.res.Saved, err = save(ctx, r.Path, scrub.Tolerant(filestorage.OSFile{File: f}), ranges); err != nil {
 		return r.unwritable(r.res.Saved, err).Keeping("Data.fs is unchanged")
 	}
 	crashpoint.At(ctx, "saved")

@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -24,11 +25,8 @@ const (
 const OverwrittenFormat = 1
 
 // save stores the ranges of the Data.fs at the path data in a new file, durably. The caller holds the lock.
-func save(data string, f io.ReaderAt, ranges []scrub.Range) (path string, err error) {
-	now, err := clock.Now()
-	if err != nil {
-		return data + savedExt + "*", err
-	}
+func save(ctx context.Context, data string, f io.ReaderAt, ranges []scrub.Range) (path string, err error) {
+	now := clock.Now(ctx)
 	for stamp := repository.StampAt(now); ; stamp = stamp.Next(now) {
 		path = data + savedExt + string(stamp)
 		if _, err := os.Lstat(path); err != nil {

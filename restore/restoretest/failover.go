@@ -88,7 +88,7 @@ func (f *Failover) requireFollowed() {
 	require.NoError(f.T, err)
 	RequireSame(f.T, want, got)
 	RequireFresh(f.T, f.Former)
-	st, _, err := node.ReadState(f.Former)
+	st, _, err := node.ReadState(context.Background(), f.Former)
 	require.NoError(f.T, err)
 	require.Equal(f.T, node.Standby, st.Role)
 	require.Equal(f.T, "current", st.Condition.Name)

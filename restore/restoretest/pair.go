@@ -206,7 +206,7 @@ func (p *Pair) Promote(change ...func(*standby.PromoteOptions)) (standby.Promote
 
 // State returns the state of the standby, which must have one.
 func (p *Pair) State() node.State {
-	st, ok, err := node.ReadState(p.Data)
+	st, ok, err := node.ReadState(context.Background(), p.Data)
 	require.NoError(p.T, err)
 	require.True(p.T, ok, "no state file")
 	return st

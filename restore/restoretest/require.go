@@ -17,7 +17,7 @@ import (
 // RequireAllowed requires of what a crash left: Data.fs is the old or the new one, or the old one with bytes behind
 // it that the state expects; and the state claims nothing else.
 func (p *Pair) RequireAllowed() {
-	st, ok, err := node.ReadState(p.Data)
+	st, ok, err := node.ReadState(context.Background(), p.Data)
 	require.NoError(p.T, err)
 	got, err := os.ReadFile(p.Data)
 	if !ok {

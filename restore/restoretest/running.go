@@ -72,7 +72,7 @@ func (r *Running) Stop(t require.TestingT) error {
 // Until waits until the state of the standby fulfils ok. what is for the failure.
 func (p *Pair) Until(what string, ok func(node.State) bool) {
 	require.Eventually(p.T, func() bool {
-		st, there, err := node.ReadState(p.Data)
+		st, there, err := node.ReadState(context.Background(), p.Data)
 		return err == nil && there && ok(st)
 	}, WaitLimit, WaitTick, what)
 }

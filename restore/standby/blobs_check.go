@@ -39,7 +39,7 @@ const DefaultBlobLimit = 2 * time.Second
 // the directory hangs.
 func checkBlobs(ctx context.Context, data string, src backend.Place, limit time.Duration,
 	log *slog.Logger) *BlobCheck {
-	st, _, err := node.ReadState(data)
+	st, _, err := node.ReadState(ctx, data)
 	if err != nil || st.Blobs == nil || len(st.Zeros) == 0 {
 		return nil
 	}

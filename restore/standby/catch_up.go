@@ -18,7 +18,7 @@ func (s *follower) catchUp(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		v := history.Judge(history.Watch, s.view(sight))
+		v := history.Judge(history.Watch, s.view(ctx, sight))
 		s.source.tell(ctx, v, sight)
 		if v.Step == history.Stop {
 			if err := cmp.Or(Unlogged(ctx, s.src, v, s.state.current), Refusal(v, s.state.current)); err != nil {
@@ -44,10 +44,10 @@ func (s *follower) catchUp(ctx context.Context) error {
 
 // view is what the judge is asked with. Once the promoted entry is in the state nothing more is applied: the entry
 // says where the node stands.
-func (s *follower) view(log history.Sight) history.View {
+func (s *follower) view(ctx context.Context, log history.Sight) history.View {
 	p := s.state.current.Promoting
 	noDrain := s.noDrain || p != nil && p.Entry != nil
-	return history.View{Node: s.state.current.View(s.acceptance), Log: log, NoDrain: noDrain}
+	return history.View{Node: s.state.current.View(ctx, s.acceptance), Log: log, NoDrain: noDrain}
 }
 
 // step does the one step of a verdict. Each is one durable write, or several of which the state knows.

@@ -120,7 +120,7 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 func (w *watcher) reportFailedStart(ctx context.Context, err error) {
 	st := w.follower.state.current
 	// A clone would overwrite the status of its original.
-	isClone := st.Identify(w.Data) != nil || st.Node != w.follower.state.current.Node
+	isClone := st.Identify(ctx, w.Data) != nil || st.Node != w.follower.state.current.Node
 	if !isClone && (errors.Is(err, fault.Diverged) || fault.IsDamage(err)) {
 		st.Condition = node.ConditionOf(err)
 		w.report(ctx, st)

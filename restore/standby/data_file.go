@@ -35,10 +35,10 @@ type dataFile struct {
 }
 
 // acquireLock takes ZODB's lock of Data.fs, until close.
-func (d *dataFile) acquireLock() (err error) {
+func (d *dataFile) acquireLock(ctx context.Context) (err error) {
 	d.lock, err = filestorage.AcquireLock(d.path)
 	if err != nil {
-		return node.LockRefusal(d.path, err)
+		return node.LockRefusal(ctx, d.path, err)
 	}
 	return nil
 }

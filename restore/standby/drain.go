@@ -57,7 +57,7 @@ func (p *promotion) run(ctx context.Context) error {
 			p.without(fmt.Errorf("%s could not be read completely within %s", p.s.src, p.DrainLimit))
 			p.limit(ctx, min(p.DrainLimit, answerLimit))
 		}
-		view, err := p.look()
+		view, err := p.look(ctx)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -136,7 +136,7 @@ func (p *promotion) refuse(view history.View, v history.Verdict) error {
 }
 
 // look returns what the judge is asked with, and the refusal for a log that cannot be read.
-func (p *promotion) look() (_ history.View, err error) {
+func (p *promotion) look(ctx context.Context) (_ history.View, err error) {
 	sight := history.Sight{Place: "(none was given)", Err: p.blind}
 	if p.s.src != nil {
 		sight.Place = p.s.src.String()
@@ -152,7 +152,7 @@ func (p *promotion) look() (_ history.View, err error) {
 			p.blind = sight.Err // every further look would wait as long
 		}
 	}
-	view := p.s.view(sight)
+	view := p.s.view(ctx, sight)
 	view.Node.Offering = p.offering
 	return view, err
 }

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/internal/text/plain"
 )
 
@@ -35,7 +36,8 @@ func startZEO(ctx context.Context, data, command string) error {
 	}
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
 	cmd.Env = append(os.Environ(), "ZODBREPL_DATA="+data, "ZODBREPL_DATA_FILE=") // zodbrepl refuses both
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr                                // stdout has the result
+	cmd.Env = append(cmd.Env, nodename.Variables(ctx)...)
+	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // stdout has the result
 	err := cmd.Run()
 	if err != nil {
 		err = fmt.Errorf("the command failed: %s: %w", plain.Command(command), err)

@@ -61,7 +61,7 @@ func TestAWatchThatGaveWayForNothingIsToBeStartedAgain(t *testing.T) {
 		w := p.Start()
 		require.Eventually(t, func() bool { return w.Log.Count("current") > 0 }, restoretest.WaitLimit,
 			restoretest.WaitTick)
-		intent, err := node.AnnouncePromotion(p.Data)
+		intent, err := node.AnnouncePromotion(t.Context(), p.Data)
 		require.NoError(t, err)
 		require.Eventually(t, func() bool { // it has released the lock
 			_, held, err := filestorage.LockHolder(p.Data)

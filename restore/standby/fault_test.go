@@ -197,7 +197,7 @@ func TestAStateThatCannotBeWrittenIsNoDivergenceAndTheWatchContinues(t *testing.
 				}
 				require.Eventually(t, func() bool {
 					p.FreeState()
-					st, _, _ := node.ReadState(p.Data)
+					st, _, _ := node.ReadState(t.Context(), p.Data)
 					return st.Applied.Boundary == p.Newest()
 				}, restoretest.WaitLimit, restoretest.WaitTick)
 				p.FreeState()

@@ -128,7 +128,7 @@ func (s *follower) open(ctx context.Context) (err error) {
 	if err := s.readState(ctx); err != nil {
 		return err
 	}
-	if err := s.local.acquireLock(); err != nil {
+	if err := s.local.acquireLock(ctx); err != nil {
 		return err
 	}
 	defer func() {
@@ -164,7 +164,7 @@ func (s *follower) open(ctx context.Context) (err error) {
 	if err := s.resume(ctx); err != nil {
 		return err
 	}
-	err = s.state.identify()
+	err = s.state.identify(ctx)
 	if s.accepts && err == nil {
 		limited, cancel := context.WithTimeout(ctx, answerLimit) // ZEO clients wait to read
 		defer cancel()
@@ -179,12 +179,12 @@ func (s *follower) open(ctx context.Context) (err error) {
 
 // readState reads the state. It refuses that of a promoted node.
 func (s *follower) readState(ctx context.Context) error {
-	if err := s.state.read(); err != nil || s.state.current.Role != node.Promoted {
+	if err := s.state.read(ctx); err != nil || s.state.current.Role != node.Promoted {
 		return err
 	}
 	if s.src != nil {
 		sight := s.source.look(ctx, &s.state.current)
-		if v := history.Judge(history.Promote, s.view(sight)); v.Rule == history.Superseded {
+		if v := history.Judge(history.Promote, s.view(ctx, sight)); v.Rule == history.Superseded {
 			return Refusal(v, s.state.current)
 		}
 	}

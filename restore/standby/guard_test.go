@@ -47,7 +47,7 @@ func TestTheGuardRefusesAndChangesNothing(t *testing.T) {
 			require.NoError(t, err)
 		}, kind: fault.Refused, code: 3, says: "this node is a master", next: "start its backups"},
 		{name: "a promotion that waits", do: func(t *testing.T, p *restoretest.Pair) {
-			l, err := node.AnnouncePromotion(p.Data)
+			l, err := node.AnnouncePromotion(t.Context(), p.Data)
 			require.NoError(t, err)
 			t.Cleanup(func() { l.Close() })
 		}, kind: fault.Refused, code: 3, says: "is being promoted", next: "zodbrepl status"},

@@ -40,7 +40,9 @@ func TestAFullThatCameAcrossAHoleIsFoundByTheNextListing(t *testing.T) {
 	st.Applied.Boundary = backup(false).Boundary
 	st.Zeros, err = repository.ReadLog(repo).Zeros(t.Context(), st.Applied.Entry)
 	require.NoError(t, err)
-	judge := func() history.Rule { return history.Judge(history.Watch, f.view(f.source.look(t.Context(), st))).Rule }
+	judge := func() history.Rule {
+		return history.Judge(history.Watch, f.view(t.Context(), f.source.look(t.Context(), st))).Rule
+	}
 	require.Equal(t, history.Current, judge())
 
 	lost := backup(false)

@@ -17,7 +17,7 @@ import (
 func Look(ctx context.Context, src backend.Source, st node.State) (history.Verdict, history.Sight) {
 	st.Locate(ctx, src)
 	sight := repository.ReadLog(src).Sight(ctx, st.Line(), history.Hint{})
-	return history.Judge(history.Watch, history.View{Node: st.View(""), Log: sight}), sight
+	return history.Judge(history.Watch, history.View{Node: st.View(ctx, ""), Log: sight}), sight
 }
 
 // Unlogged returns the gap of a standby that has nothing to apply, although its source has later increments of the

@@ -23,7 +23,7 @@ func onMaster(p *restoretest.Pair) func(*standby.PromoteOptions) {
 }
 
 func masterState(t *testing.T, p *restoretest.Pair) node.State {
-	st, ok, err := node.ReadState(p.G.Path())
+	st, ok, err := node.ReadState(t.Context(), p.G.Path())
 	require.NoError(t, err)
 	require.True(t, ok)
 	return st

@@ -138,7 +138,7 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 	deadline := time.Now().Add(o.Wait)
 	var intent *backend.Lock
 	err = retry(ctx, deadline, func() (err error) {
-		intent, err = node.AnnouncePromotion(o.Data)
+		intent, err = node.AnnouncePromotion(ctx, o.Data)
 		return err
 	})
 	if err != nil {
@@ -161,7 +161,7 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 			err = s.prepare(ctx)
 		}
 		if err != nil {
-			if st, ok, serr := node.ReadState(o.Data); serr == nil && ok && st.Role == node.Promoted {
+			if st, ok, serr := node.ReadState(ctx, o.Data); serr == nil && ok && st.Role == node.Promoted {
 				return already(o.Data, st), nil // a watch was faster: the master had handed over
 			}
 			return res, err
@@ -213,7 +213,7 @@ func (o PromoteOptions) newPromotion() *promotion {
 // begin reads the state, and returns the refusals that need no lock. there: the node has a state file.
 func (p *promotion) begin(ctx context.Context) (before node.State, there, master bool, err error) {
 	s := p.s
-	if before, there, err = node.ReadState(p.Data); err != nil {
+	if before, there, err = node.ReadState(ctx, p.Data); err != nil {
 		return
 	}
 	s.state.current = before
@@ -298,7 +298,7 @@ func (p *promotion) askOwnLog(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.DrainLimit)
 	defer cancel()
-	self := p.s.state.current.View("")
+	self := p.s.state.current.View(ctx, "")
 	sight := repository.ReadLog(p.Backups).Sight(ctx, self.Line, history.Hint{})
 	switch v := history.Judge(history.Backup, history.View{Node: self, Log: sight}); v.Rule {
 	case history.OfferOpen, history.HandedOver, history.NoMaster, history.Superseded:

@@ -32,7 +32,7 @@ func (o PromoteOptions) plan(ctx context.Context) (res PromoteResult, err error)
 	}
 	p.limit(ctx, p.DrainLimit)
 	defer p.cancel()
-	view, err := p.look()
+	view, err := p.look(ctx)
 	v := p.judge(view)
 	if err := cmp.Or(ctx.Err(), err, p.refuse(view, v)); err != nil {
 		return res, err
@@ -79,7 +79,7 @@ func (p *promotion) refuseData(ctx context.Context, st node.State) error {
 		return err
 	}
 	_, err = comparison{data: p.Data, state: st, file: f, ownTail: p.NoDrain || p.s.hasBegun(ctx)}.sound(ctx)
-	now, _, serr := node.ReadState(p.Data)
+	now, _, serr := node.ReadState(ctx, p.Data)
 	if errors.Is(err, errUnproven) || now.Applied != st.Applied || st.Next == nil && now.Next != nil {
 		return serr // a watch is writing
 	}

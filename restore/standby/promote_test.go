@@ -201,7 +201,7 @@ func TestAPromotionIsRefused(t *testing.T) {
 			restoretest.Change(t, p.Data, func(b []byte) []byte { return append(b, 0) })
 		}, nil, 5, "zodbrepl did not apply"},
 		{"while another promotion runs", func(t *testing.T, p *restoretest.Pair) {
-			l, err := node.AnnouncePromotion(p.Data)
+			l, err := node.AnnouncePromotion(t.Context(), p.Data)
 			require.NoError(t, err)
 			t.Cleanup(func() { l.Close() })
 		}, nil, 75, "promotion of"},

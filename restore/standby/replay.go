@@ -183,7 +183,7 @@ func (s *follower) apply(ctx context.Context, r history.Record) error {
 		return err
 	}
 	inc := incrementOf(r)
-	lease := repository.NewLease(s.src, inc) // a new standby has no status that retains the chain
+	lease := repository.NewLease(ctx, s.src, inc) // a new standby has no status that retains the chain
 	defer lease.Release()
 	err := s.rebuild(ctx, inc)
 	if pruned := lease.Explain(ctx, err); errors.Is(pruned, repository.ErrPruned) {

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"context"
 	"time"
 
 	"zodbrepl/internal/fault"
@@ -17,15 +18,15 @@ type stateFile struct {
 }
 
 // read replaces the state in memory by the state on disk.
-func (f *stateFile) read() (err error) {
-	f.current, _, err = node.ReadState(f.data)
+func (f *stateFile) read(ctx context.Context) (err error) {
+	f.current, _, err = node.ReadState(ctx, f.data)
 	return err
 }
 
 // identify gives the state a new node id, in memory, unless the state has one for this host and path.
-func (f *stateFile) identify() error {
+func (f *stateFile) identify(ctx context.Context) error {
 	id := f.current.Node
-	err := f.current.Identify(f.data)
+	err := f.current.Identify(ctx, f.data)
 	f.renewed = f.current.Node != id
 	return err
 }
@@ -56,8 +57,8 @@ func (f *stateFile) intend(seg segment, now time.Time) error {
 }
 
 // aimsAt reports whether the state has a promotion to that epoch.
-func (f *stateFile) aimsAt(epoch int) bool {
-	return f.current.Promoting != nil && f.current.View("").Epoch == epoch
+func (f *stateFile) aimsAt(ctx context.Context, epoch int) bool {
+	return f.current.Promoting != nil && f.current.View(ctx, "").Epoch == epoch
 }
 
 // diverged returns the refusal of a Data.fs that is not what its state claims.

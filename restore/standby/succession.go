@@ -65,7 +65,7 @@ func (s *follower) aim(ctx context.Context, epoch int, taking bool) error {
 // its role. Nothing can follow there, so what is applied then is all that there is. The master withdraws an offer with
 // the same number: one of the two wins.
 func (s *follower) closeEpoch(ctx context.Context, kind history.Kind, v history.Verdict, sight history.Sight) error {
-	if !s.state.aimsAt(v.Entry.Epoch + 1) {
+	if !s.state.aimsAt(ctx, v.Entry.Epoch+1) {
 		return s.aim(ctx, v.Entry.Epoch+1, kind == history.Taken)
 	}
 	e := s.state.current.NewEntry(kind, v.Entry.Name, sight.Epochs[len(sight.Epochs)-1].Head, s.now(), s.version)
@@ -80,7 +80,7 @@ func (s *follower) closeEpoch(ctx context.Context, kind history.Kind, v history.
 // beginEpoch creates the promoted entry, which was kept in the state before: a lost answer cannot become a second
 // promotion.
 func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight history.Sight) error {
-	if !s.state.aimsAt(v.Entry.Epoch) {
+	if !s.state.aimsAt(ctx, v.Entry.Epoch) {
 		return s.aim(ctx, v.Entry.Epoch, false)
 	}
 	if s.state.current.Promoting.Entry == nil {
@@ -96,7 +96,7 @@ func (s *follower) beginEpoch(ctx context.Context, v history.Verdict, sight hist
 				return err
 			}
 		}
-		view := s.view(sight)
+		view := s.view(ctx, sight)
 		view.NoDrain = false
 		drained := view.Node.Role == history.Standby && history.Judge(history.Promote, view).Step == v.Step
 		return s.keepEntry(ctx, v.Entry.Name, drained)

@@ -14,7 +14,7 @@ import (
 // serve ends the work of a watch that died after it had made this node the master, before it had started ZEO, unless
 // another one was promoted since.
 func (w *watcher) serve(ctx context.Context, st node.State) (WatchResult, error) {
-	self := st.View("")
+	self := st.View(ctx, "")
 	sight := repository.ReadLog(w.Source).Sight(ctx, self.Line, history.Hint{})
 	if err := history.Judge(history.Backup, history.View{Node: self, Log: sight}).Error(); err != nil {
 		return WatchResult{}, err
@@ -45,7 +45,7 @@ func (w *watcher) succeed(ctx context.Context, st node.State) error {
 func (w *watcher) yielded(ctx context.Context) error {
 	for {
 		under := node.PromotionUnderWay(w.Data) // before the state is read, so that nothing comes between
-		st, _, err := node.ReadState(w.Data)
+		st, _, err := node.ReadState(ctx, w.Data)
 		switch {
 		case err == nil && st.Role == node.Promoted:
 			w.Log.Info("this node was promoted", "data", w.Data, "epoch", st.Epoch())

@@ -113,7 +113,7 @@ func Watch(ctx context.Context, o WatchOptions) (WatchResult, error) {
 	if err := durable.MustBeMounted(w.Data); err != nil {
 		return WatchResult{}, err
 	}
-	if st, _, err := node.ReadState(w.Data); err == nil && st.Unserved && o.AcceptHandover {
+	if st, _, err := node.ReadState(ctx, w.Data); err == nil && st.Unserved && o.AcceptHandover {
 		return w.serve(ctx, st)
 	}
 	if err := backend.RequireUnsealed(o.Source); err != nil {

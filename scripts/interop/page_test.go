@@ -40,7 +40,7 @@ func TestThePageInABrowser(t *testing.T) {
 		require.Contains(t, text, site.Summary)
 		for _, f := range site.Findings {
 			require.Contains(t, text, f.Text)
-			for alternative := range strings.SplitSeq(f.Next, "\n") {
+			for alternative := range strings.SplitSeq(f.Next.String(), "\n") {
 				require.Contains(t, text, alternative)
 			}
 		}

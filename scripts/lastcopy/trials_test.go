@@ -2,6 +2,7 @@ package lastcopy
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -321,7 +322,7 @@ var trials = map[string]func(s *site) trial{
 		last := s.commit("a")
 		s.journal("share")
 		loss := func(code int) error {
-			state, _, err := node.ReadState(s.path("b/Data.fs"))
+			state, _, err := node.ReadState(context.Background(), s.path("b/Data.fs"))
 			if err != nil || code != 0 && state.Role != node.Promoted {
 				return err
 			}

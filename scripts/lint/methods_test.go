@@ -19,12 +19,12 @@ const tooManyMethods = 50
 // largeTypes has the number of methods of the types that are older than that limit. A number may only fall.
 var largeTypes = map[string]int{
 	"incremental.run":                   85,
-	"incremental/repository.Increment":  53,
+	"incremental/repository.Increment":  52,
 	"incremental/repository.Repository": 63,
 	"incremental/retention.prune":       78,
 	"internal/testing/sitetest.site":    145,
 	"restore.recovery":                  78,
-	"restore/monitor.Status":            79,
+	"restore/monitor.Status":            77,
 	"restore/restoretest.Pair":          54,
 	"transport/encrypted.place":         51,
 	"transport/s3.Bucket":               93,

@@ -25,8 +25,6 @@ func TestOnlyTheParserKnowsTheCommandLine(t *testing.T) {
 	parsers := 0
 	qualifiedNames(t, func(file, name string) {
 		switch {
-		case name == "context.WithValue" && file != "internal/sys/crashpoint/crashpoint.go": // which only tests use
-			t.Errorf("%s: a context is for cancellation; pass the value as an argument", file)
 		case name != "cli.App" && name != "cli.Context":
 		case file != "cmd/zodbrepl/internal/app/parse.go":
 			t.Errorf("%s: %s belongs in parse.go", file, name)
@@ -35,6 +33,34 @@ func TestOnlyTheParserKnowsTheCommandLine(t *testing.T) {
 		}
 	})
 	require.Equal(t, 1, parsers)
+}
+
+// Every package that signs a record needs the node name and the time, so site.Site puts them into the context. Crash
+// points are for tests. Nothing else travels that way.
+func TestAContextCarriesOnlyTheNodeNameAndTheClock(t *testing.T) {
+	allowed := []string{"internal/sys/nodename/nodename.go", "internal/sys/clock/clock.go",
+		"internal/sys/crashpoint/crashpoint.go"}
+	qualifiedNames(t, func(file, name string) {
+		if name == "context.WithValue" && !slices.Contains(allowed, file) {
+			t.Errorf("%s: pass the value as an argument", file)
+		}
+	})
+}
+
+// A new context has the host name in place of the configured node name. These files use theirs only for plain I/O.
+func TestAContextComesFromTheSite(t *testing.T) {
+	allowed := strings.Fields(`cmd/zodbrepl/internal/site/ cmd/zodbrepl/internal/supervise/supervise.go
+		cmd/zodbrepl/internal/runner/retry.go cmd/zodbrepl/internal/setup/worker/tasks.go incremental/backend/lock.go
+		incremental/blob/finish.go incremental/hints/hints.go incremental/internal/blobcopy/directory.go
+		incremental/repository/encrypted.go incremental/repository/readers.go restore/blobs_lacking.go
+		restore/monitor/preflight.go transport/s3/bucket.go transport/sftp/
+		fixtures/ internal/testing/ restore/restoretest/ scripts/ transport/placetest/`)
+	qualifiedNames(t, func(file, name string) {
+		isAllowed := slices.ContainsFunc(allowed, func(prefix string) bool { return strings.HasPrefix(file, prefix) })
+		if (name == "context.Background" || name == "context.TODO") && !isAllowed {
+			t.Errorf("%s: use the caller's context, context.WithoutCancel or Site.Background", file)
+		}
+	})
 }
 
 // A result is full of foreign text: paths, host names, labels and the messages of servers.

@@ -75,7 +75,7 @@ func (p *place) sweep(ctx context.Context) {
 	for _, e := range entries {
 		fi, err := e.Info()
 		if err == nil && strings.HasSuffix(e.Name(), durable.TempSuffix) &&
-			clock.FileAge(fi.ModTime(), time.Now()) > abandoned {
+			clock.FileAge(ctx, fi.ModTime(), time.Now()) > abandoned {
 			_ = p.inner.Remove(ctx, blob.Store.Temp()+"/"+e.Name())
 		}
 	}

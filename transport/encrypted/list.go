@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/sys/durable"
@@ -29,7 +30,7 @@ func (p *place) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
 func (p *place) ListAtLeast(ctx context.Context, part dirlimit.Part) ([]fs.DirEntry, error) {
 	dir := part.Dir
 	if isReserved(dir) {
-		return nil, p.explainAbsence(ctx, p.absent(dir))
+		return nil, p.explainAbsence(ctx, backend.NotExist(p, "open", dir))
 	}
 	stored, err := dirlimit.ListAtLeast(ctx, p.inner, part)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -46,7 +47,7 @@ func (p *place) ListAtLeast(ctx context.Context, part dirlimit.Part) ([]fs.DirEn
 		return nil, err
 	}
 	if dir == history.Dir && isOnlyGuard(stored) {
-		return nil, p.absent(dir)
+		return nil, backend.NotExist(p, "open", dir)
 	}
 	entries := make([]fs.DirEntry, len(stored))
 	g, ctx := errgroup.WithContext(ctx)

@@ -87,7 +87,7 @@ func TestWithoutAKeyTheTargetIsRefused(t *testing.T) {
 		requireRefusal(t, errorOf(repository.ReadLog(dir).Listing(ctx)), want)
 		requireRefusal(t, errorOf(repository.Open(ctx, dir)), want)
 		requireRefusal(t, errorOf(repository.FirstContent(ctx, dir)), want)
-		requireRefusal(t, errorOf(repository.Lock(dir)), want)
+		requireRefusal(t, errorOf(repository.Lock(ctx, dir)), want)
 	}
 }
 

@@ -70,7 +70,7 @@ func (p *place) targetOf(ctx context.Context, name string) string {
 // open opens a file that was written with this key, under this name, in this target. See readHeader for needed.
 func (p *place) open(ctx context.Context, name string, needed int64) (*storedFile, error) {
 	if isReserved(name) {
-		return nil, p.explainAbsence(ctx, p.absent(name))
+		return nil, p.explainAbsence(ctx, backend.NotExist(p, "open", name))
 	}
 	f, err := p.readHeader(ctx, p.key.mask(name), needed)
 	if err != nil {

@@ -29,12 +29,12 @@ var errAside = errors.New("a handover needs the repository")
 // when it does not stop within half a minute.
 func StepAside(ctx context.Context, repository backend.Dir) (release func(), err error) {
 	wish, err := awaitLock(ctx, lockPatience, func() (*backend.Lock, error) { // whoever looks has it for a moment
-		return backend.LockFile(repository.Path(lockfile.Aside), "repository "+repository.String())
+		return backend.LockFile(ctx, repository.Path(lockfile.Aside), "repository "+repository.String())
 	})
 	if err != nil {
 		return nil, err
 	}
-	lock, err := awaitLock(ctx, asidePatience, func() (*backend.Lock, error) { return Lock(repository) })
+	lock, err := awaitLock(ctx, asidePatience, func() (*backend.Lock, error) { return Lock(ctx, repository) })
 	if err != nil {
 		wish.Close()
 		return nil, err

@@ -76,7 +76,11 @@ func TestTwoHostsThatShareOnlyABucketAreAPair(t *testing.T) {
 			})
 			for range 2 {
 				tid := restoretest.CommitBlobs(t, s.g, s.o.Blobs.Directory, 9001, 9002)
-				s.await("the commit", func() bool { at, _ := node.AppliedTo(next.o.Data); return at.LastTID == tid })
+				s.await("the commit", func() bool {
+					at, _ := node.AppliedTo(t.Context(),
+						next.o.Data)
+					return at.LastTID == tid
+				})
 			}
 			require.EqualValues(t, 1, s.backups.Load())
 			s.requireIdleLooks(server)

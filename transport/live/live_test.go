@@ -23,6 +23,7 @@ import (
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
@@ -32,17 +33,18 @@ import (
 
 // site is a master that backs up live into a repository and a target.
 type site struct {
-	t       *testing.T
-	g       *fixtures.Grower
-	rng     *rand.Rand
-	o       live.Options
-	target  backend.Dir
-	backups atomic.Int64
-	refused atomic.Bool  // the target was taken over by another master
-	brought atomic.Int64 // blobs of frames on a strict target
-	early   atomic.Int64 // those whose frame came first
-	stop    context.CancelFunc
-	ended   chan error
+	t        *testing.T
+	g        *fixtures.Grower
+	rng      *rand.Rand
+	o        live.Options
+	target   backend.Dir
+	nodeName string
+	backups  atomic.Int64
+	refused  atomic.Bool  // the target was taken over by another master
+	brought  atomic.Int64 // blobs of frames on a strict target
+	early    atomic.Int64 // those whose frame came first
+	stop     context.CancelFunc
+	ended    chan error
 }
 
 func newSite(t *testing.T) *site {
@@ -100,7 +102,7 @@ func (s *site) commit(n int) {
 }
 
 func (s *site) run() {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(nodename.With(context.Background(), s.nodeName))
 	s.stop, s.ended = cancel, make(chan error, 1)
 	var running sync.WaitGroup
 	running.Go(func() { s.ended <- live.Run(ctx, s.o) })
@@ -310,11 +312,11 @@ func TestOnlyOneLiveBackupOfARepository(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		s.run()
 		s.until(s.target, "the first increment")
-		_, err := live.Lock(s.o.Repository)
+		_, err := live.Lock(t.Context(), s.o.Repository)
 		require.ErrorIs(t, err, fault.Busy)
 		require.ErrorIs(t, live.Run(context.Background(), s.o), fault.Busy)
 		require.NoError(t, s.end())
-		lock, err := live.Lock(s.o.Repository)
+		lock, err := live.Lock(t.Context(), s.o.Repository)
 		require.NoError(t, err)
 		lock.Close()
 	})

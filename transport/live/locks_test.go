@@ -11,19 +11,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/sys/nodename"
 )
 
 func TestOnlyTheLockOfAnotherHostIsAWarning(t *testing.T) {
-	t.Setenv(nodename.Variable, "bms2")
 	for host, level := range map[string]string{"bms2": "INFO", "bms3": "WARN"} {
 		simulated(t, func(t *testing.T, s *site) {
 			var log strings.Builder
 			s.o.Log, s.o.Every = slog.New(slog.NewTextHandler(&log, nil)), time.Minute
+			s.nodeName = "bms2"
 			s.run()
 			time.Sleep(10 * time.Second)
 			path := s.o.Repository.Path("zodbrepl.lock")
-			lock, err := backend.LockFile(path, "test")
+			lock, err := backend.LockFile(t.Context(), path, "test")
 			require.NoError(t, err)
 			require.NoError(t, os.WriteFile(path, []byte("7\n"+host+"\n"), 0o600))
 			s.commit(1)
@@ -44,7 +43,7 @@ func TestCommitsPassAnotherShipmentOfThisHost(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			locks, err := filepath.Glob(s.o.Repository.Path("zodbrepl.ship-*.lock"))
 			require.NoError(t, err)
-			lock, err := backend.LockFile(locks[0], "test")
+			lock, err := backend.LockFile(t.Context(), locks[0], "test")
 			require.NoError(t, err)
 			s.commit(1)
 			time.Sleep(55 * time.Second)

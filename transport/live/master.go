@@ -184,7 +184,7 @@ func (m *master) mustHaveWritten(ctx context.Context, log *history.Log, head his
 	if err != nil {
 		return err
 	}
-	host, err := nodename.Get()
+	host, err := nodename.Get(ctx)
 	if err != nil {
 		return err
 	}

@@ -214,7 +214,3 @@ func (r *request) denied(path string) *fault.Error {
 	return fault.New(fs.ErrPermission, "%s cannot be %s: %s is denied", path, verb, r.action).
 		Remedy("check the bucket and the prefix, and allow the account %s there%s", need, orSSE)
 }
-
-func (b *Bucket) notExist(op, name string) error {
-	return &fs.PathError{Op: op, Path: backend.PathOf(b, name), Err: fs.ErrNotExist}
-}

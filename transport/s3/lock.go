@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"path"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/units"
 )
@@ -64,7 +66,7 @@ func (b *Bucket) LockLength() time.Duration { return time.Duration(b.at.lock) }
 func (b *Bucket) LockLeft(ctx context.Context, name string) (time.Duration, error) {
 	until, err := b.lockedUntil(ctx, name)
 	if failureIn(err).is(noSuchKey, "MethodNotAllowed") { // the latter for a delete marker
-		return 0, b.notExist("read the lock of", name)
+		return 0, backend.NotExist(b, "read the lock of", name)
 	} else if err != nil {
 		return 0, err
 	}
@@ -173,7 +175,7 @@ func (b *Bucket) requireObjectLock(ctx context.Context) error {
 	enabled := err == nil && out.ObjectLockConfiguration != nil &&
 		out.ObjectLockConfiguration.ObjectLockEnabled == types.ObjectLockEnabledEnabled
 	if f := failureIn(err); err == nil && !enabled || f.hasNoLock() || f.status == http.StatusNotImplemented {
-		return b.cannotLock("the bucket does not have object lock enabled")
+		return cannotLock(b, "the bucket does not have object lock enabled")
 	}
 	return err
 }
@@ -182,7 +184,7 @@ func (f *failure) hasNoLock() bool {
 	return f.is("ObjectLockConfigurationNotFoundError", "NoSuchObjectLockConfiguration")
 }
 
-func (b *Bucket) cannotLock(why string) error {
+func cannotLock(b fmt.Stringer, why string) error {
 	return fault.New(errors.ErrUnsupported, "%s cannot lock objects: %s", b, why).Keeping(unchanged).
 		Remedy("use a bucket with object lock\nor remove lock= from the URL, and rely on versions and the policy")
 }
@@ -199,7 +201,7 @@ func (b *Bucket) probeLock(ctx context.Context) error {
 	case err != nil:
 		return err
 	case has.Before(until.Add(-time.Minute)): // the servers of a store differ in their clocks
-		return b.cannotLock("the store ignores the lock of a new object")
+		return cannotLock(b, "the store ignores the lock of a new object")
 	}
 	until = until.Add(10 * time.Minute)
 	if err := b.lockUntil(ctx, lockProbeName, until); err != nil {
@@ -207,7 +209,7 @@ func (b *Bucket) probeLock(ctx context.Context) error {
 	}
 	has, err := b.lockedUntil(ctx, lockProbeName)
 	if err == nil && has.Before(until) {
-		return b.cannotLock("the store ignores the extension of a lock")
+		return cannotLock(b, "the store ignores the extension of a lock")
 	}
 	return err
 }
@@ -233,7 +235,7 @@ func (b *Bucket) lockUntil(ctx context.Context, name string, until time.Time) er
 	})
 	switch f := failureIn(err); {
 	case f.is(noSuchKey, "MethodNotAllowed"): // the latter for a delete marker
-		return b.notExist("lock", name)
+		return backend.NotExist(b, "lock", name)
 	case f.denied() || f.status == http.StatusBadRequest: // also the answer to an attempt to shorten a lock
 		if has, failed := b.lockedUntil(ctx, name); failed == nil && !has.Before(until) {
 			return nil

@@ -70,7 +70,7 @@ func (b *Bucket) missing(ctx context.Context, op, name string) error {
 	if err := b.mustExist(ctx); err != nil {
 		return err
 	}
-	return b.notExist(op, name)
+	return backend.NotExist(b, op, name)
 }
 
 // check reads the marker, unless that was done recently. It refuses a prefix that this place cannot use.

@@ -50,10 +50,7 @@ type index struct {
 
 // parseAsOf returns the last second that a time includes.
 func parseAsOf(text string) (time.Time, error) {
-	now, err := clock.Now()
-	if err != nil {
-		return now, err
-	}
+	now := time.Now() // the store dates its versions, so the clock of a test does not count
 	v, err := moment.ParseBound(text, now)
 	if err != nil {
 		return now, fault.New(nil, "as-of needs a time").Because(asText(err)).

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"net/url"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -14,7 +15,11 @@ import (
 )
 
 func TestLockAndAsOfAreResolvedOrRefused(t *testing.T) {
-	t.Setenv("ZODBREPL_NOW", "2026-03-01T12:00:00Z")
+	synctest.Test(t, testLockAndAsOf)
+}
+
+func testLockAndAsOf(t *testing.T) {
+	time.Sleep(time.Until(time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)))
 	for _, c := range [][3]string{{"lock", "5w", "35d"}, {"lock", "2mo", "60d"}, {"lock", "1440m"}, {"lock", "35y"},
 		{"lock", "35"}, {"lock", "0"}, {"lock", "-1d"}, {"lock", "36h"}, {"as-of", "latest"}, {"as-of", "03/04/2026"},
 		{"as-of", "2026-03-01T10:30:00+01:00", "2026-03-01T09:30:00Z"},

@@ -118,7 +118,7 @@ func (b *Bucket) publish(ctx context.Context, name, to string, exclusive bool) e
 	}
 	p := b.swap(name, nil)
 	if p == nil {
-		return b.notExist("publish", name)
+		return backend.NotExist(b, "publish", name)
 	}
 	err := b.beginWrite(ctx, exclusive)
 	switch {

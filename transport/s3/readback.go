@@ -39,7 +39,7 @@ func (b *Bucket) confirmLock(ctx context.Context, name string) error {
 		return err
 	}
 	if left, err = b.LockLeft(ctx, name); err == nil && left < b.LockLength() {
-		return b.cannotLock("the store ignores the lock of " + backend.PathOf(b, name) + ", which was sent in parts")
+		return cannotLock(b, "the store ignores the lock of "+backend.PathOf(b, name)+", which was sent in parts")
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"path"
@@ -187,7 +188,7 @@ func (b *Bucket) commit(ctx context.Context, w write) error {
 			if conflicts++; conflicts < maxConflicts { // the object of another writer may be about to appear
 				err = &failure{text: f.text}
 			} else if f.status == http.StatusPreconditionFailed {
-				err = b.hidden(w.name, f)
+				err = hidden(b, w.name, f)
 			}
 		}
 		if err = r.pause(ctx, err); err != nil && unsure {
@@ -198,7 +199,7 @@ func (b *Bucket) commit(ctx context.Context, w write) error {
 	}
 }
 
-func (b *Bucket) hidden(name string, cause error) error {
+func hidden(b fmt.Stringer, name string, cause error) error {
 	return fault.New(errHidden, "%s can be neither read nor created: it was probably deleted in a versioned bucket, "+
 		"and the store counts the delete marker as an object", backend.PathOf(b, name)).Because(cause).
 		Keeping(unchanged).Remedy("find out who deleted the object, and remove its delete marker\n" +

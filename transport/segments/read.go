@@ -78,7 +78,7 @@ func (p *place) refuseAside(ctx context.Context, of history.Name) error {
 }
 
 func (p *place) notExist(of history.Name) error {
-	return &fs.PathError{Op: "open", Path: backend.PathOf(p, journal.Name(of)), Err: fs.ErrNotExist}
+	return backend.NotExist(p, "open", journal.Name(of))
 }
 
 // sealedError returns the error of reading the last segment with writer.key, which has the last transaction.

@@ -3,6 +3,7 @@ package sftp
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -106,7 +107,7 @@ func (t *Target) synced(h *handle, dir string, answer error) error {
 		t.namesUndurable.Store(true)
 		return nil
 	}
-	return t.syncFailed(dir, answer)
+	return syncFailed(t, dir, answer)
 }
 
 // unopened judges the refusal to open a directory as a file. A plain failure may be that of the disk, or the answer
@@ -118,12 +119,12 @@ func (t *Target) unopened(ctx context.Context, s *session, h *handle, dir string
 	if _, err := s.lstat(ctx, dir); errors.Is(err, fs.ErrNotExist) {
 		return nil // it was removed, and has no names
 	} else if err != nil {
-		return t.syncFailed(dir, err)
+		return syncFailed(t, dir, err)
 	}
 	root, err := s.open(ctx, t.remote.Path, os.O_RDONLY)
 	if err == nil {
 		s.release(root)
-		return t.syncFailed(dir, refusal)
+		return syncFailed(t, dir, refusal)
 	}
 	t.namesUndurable.CompareAndSwap(false, !isLineError(err))
 	return unlessRefused(err)
@@ -139,7 +140,7 @@ func isUnsupported(answer error) bool {
 
 // syncFailed returns the error for a failed fsync of a directory. It matches no other error: a caller would take
 // fs.ErrNotExist for a statement about its file.
-func (t *Target) syncFailed(dir string, cause error) error {
+func syncFailed(t fmt.Stringer, dir string, cause error) error {
 	if isLineError(cause) {
 		return cause
 	}

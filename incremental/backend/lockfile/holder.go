@@ -2,6 +2,7 @@
 package lockfile
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -35,8 +36,8 @@ var (
 )
 
 // IsElsewhere reports whether the holder is known to be on another host.
-func (h Holder) IsElsewhere() bool {
-	host, err := nodename.Get()
+func (h Holder) IsElsewhere(ctx context.Context) bool {
+	host, err := nodename.Get(ctx)
 	return h.Host != "" && err == nil && h.Host != host
 }
 
@@ -45,9 +46,9 @@ const attribute = "user.zodbrepl.holder"
 
 // Sign writes this process into a lock that it holds: a line with its id, and one with its host if other hosts may see
 // the file. The lock is never empty on the way.
-func Sign(f *os.File) {
+func Sign(f *os.File, host string) {
 	text, isLocal := fmt.Appendf(nil, "%d\n", os.Getpid()), kernel.IsLocal(f)
-	if host, err := nodename.Get(); err == nil && !isLocal {
+	if host != "" && !isLocal {
 		text = fmt.Appendln(text, host)
 	}
 	if _, err := f.WriteAt(text, 0); err == nil {

@@ -87,7 +87,7 @@ func (s Succession) free(ctx context.Context, dir *os.File) error {
 	}
 	left, _ := fs.Glob(os.DirFS(s.Repository), "zodbrepl*.lock")
 	if err := clock.Poll(ctx, farewell, pause, func() bool {
-		left = slices.DeleteFunc(left, func(name string) bool { return !s.isLeft(dir, name, promotion) })
+		left = slices.DeleteFunc(left, func(name string) bool { return !s.isLeft(ctx, dir, name, promotion) })
 		return len(left) == 0
 	}); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (s Succession) free(ctx context.Context, dir *os.File) error {
 
 // isLeft reports whether the former master holds a lock. Earlier releases do not name their host. Both times are those
 // of the server.
-func (s Succession) isLeft(dir *os.File, name string, promotion fs.FileInfo) bool {
+func (s Succession) isLeft(ctx context.Context, dir *os.File, name string, promotion fs.FileInfo) bool {
 	f, err := durable.OpenAt(dir, name, os.O_RDWR, 0)
 	if err != nil {
 		return false
@@ -113,7 +113,7 @@ func (s Succession) isLeft(dir *os.File, name string, promotion fs.FileInfo) boo
 	if fi, err := f.Stat(); err != nil || promotion != nil && fi.ModTime().After(promotion.ModTime()) {
 		return false
 	}
-	if h := HolderOf(f); h.Host != "" && (!h.IsElsewhere() || s.Former != "" && h.Host != s.Former) {
+	if h := HolderOf(f); h.Host != "" && (!h.IsElsewhere(ctx) || s.Former != "" && h.Host != s.Former) {
 		return false
 	}
 	defer durable.Flock(f, unix.LOCK_UN)

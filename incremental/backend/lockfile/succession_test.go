@@ -19,7 +19,7 @@ import (
 )
 
 func hold(t *testing.T, path, holder string) *backend.Lock {
-	lock, err := backend.LockFile(path, "test")
+	lock, err := backend.LockFile(t.Context(), path, "test")
 	require.NoError(t, err)
 	t.Cleanup(func() { lock.Close() })
 	require.NoError(t, os.WriteFile(path, []byte(holder), 0o600))
@@ -27,7 +27,6 @@ func hold(t *testing.T, path, holder string) *backend.Lock {
 }
 
 func TestOnlyTheLocksOfADeadFormerMasterAreFreed(t *testing.T) {
-	t.Setenv(nodename.Variable, "bms2")
 	p := restoretest.Following(t)
 	_, err := p.Promote()
 	require.NoError(t, err)
@@ -52,19 +51,20 @@ func TestOnlyTheLocksOfADeadFormerMasterAreFreed(t *testing.T) {
 		"this host is stale":        {"7\nbms1\n", before, never, 1, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
+			ctx := nodename.With(t.Context(), "bms2")
 			path := repo.Path("zodbrepl.live.lock")
 			lock := hold(t, path, c.holder)
 			require.NoError(t, os.Chtimes(path, time.Time{}, promotion.ModTime().Add(c.taken)))
 			defer time.AfterFunc(c.released, func() { lock.Close() }).Stop()
 			s := lockfile.Succession{Repository: string(repo), History: repository.ReadLog(repo), Epoch: c.epoch,
 				Former: "bms1", Log: slog.New(slog.DiscardHandler)}
-			require.NoError(t, s.FreeLocks(t.Context()))
+			require.NoError(t, s.FreeLocks(ctx))
 			require.FileExists(t, path, "a local lock ends with its process")
 
 			dir, err := os.Open(string(repo))
 			require.NoError(t, err)
 			defer dir.Close()
-			require.NoError(t, lockfile.Free(s, t.Context(), dir))
+			require.NoError(t, lockfile.Free(s, ctx, dir))
 			synctest.Wait() // for the release, as the cleanup closes the lock too
 			_, err = os.Stat(path)
 			require.Equal(t, c.isFreed, os.IsNotExist(err), name)
@@ -73,7 +73,7 @@ func TestOnlyTheLocksOfADeadFormerMasterAreFreed(t *testing.T) {
 }
 
 func TestARefusalNamesTheHost(t *testing.T) {
-	t.Setenv(nodename.Variable, "bms2")
+	ctx := nodename.With(t.Context(), "bms2")
 	for holder, want := range map[string]string{
 		"":               `in use by another process, .*next: wait`,
 		"7\n":            `in use by process 7, .*next: wait`,
@@ -82,7 +82,7 @@ func TestARefusalNamesTheHost(t *testing.T) {
 	} {
 		path := t.TempDir() + "/zodbrepl.lock"
 		hold(t, path, holder)
-		_, err := backend.LockFile(path, "test")
+		_, err := backend.LockFile(ctx, path, "test")
 		require.ErrorIs(t, err, fault.Busy)
 		require.Regexp(t, "(?s)"+want, fault.Explain(err))
 	}

@@ -60,7 +60,7 @@ func TestEachLostFileIsPutBackKeptAndReportedOnce(t *testing.T) {
 				harmed := slices.Collect(maps.Values(s.files(c, "^"+name+"$")))
 				res := s.nextDay(c)
 				if how == "changed" && res.Healed == 0 {
-					res = s.Read(t.Context(), c, audit.Budget{})
+					res = s.Read(s.ctx, c, audit.Budget{})
 				}
 				require.NoError(t, errors.Join(res.Damage, res.Failure), what)
 				require.Equal(t, 1, res.Healed, what)
@@ -124,24 +124,24 @@ func TestARoundClearsNoFindingThatItCannotDisprove(t *testing.T) {
 	s := newSite(t)
 	s.Copies = nil
 	s.harm(s.first(s.target, "^blobs/../"), "changed")
-	require.Error(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage)
+	require.Error(t, s.Read(s.ctx, s.target, audit.Budget{}).Damage)
 	require.Error(t, s.nextDay(s.target).Damage)
 	require.Len(t, s.findings(s.target), 1)
 	s.Copies = []audit.Copy{s.own}
-	require.Equal(t, 1, s.Read(t.Context(), s.target, audit.Budget{}).Healed)
+	require.Equal(t, 1, s.Read(s.ctx, s.target, audit.Budget{}).Healed)
 	require.Empty(t, s.findings(s.target))
 
 	found := finding.New(finding.DamagedRepository, finding.Thorough, "", errors.New("a wrong end hash")).
 		WithExtent(extent.Of(extent.Content, filepath.Base(s.first(s.target, "deltafsz$"))))
-	require.NoError(t, finding.Open(t.Context(), "", s.Shipped).Add(t.Context(), found))
-	require.True(t, s.Read(t.Context(), s.target, audit.Budget{}).IsComplete)
+	require.NoError(t, finding.Open(s.ctx, "", s.Shipped).Add(s.ctx, found))
+	require.True(t, s.Read(s.ctx, s.target, audit.Budget{}).IsComplete)
 	require.Len(t, s.findings(s.target), 1)
 }
 
 func TestAnEmptyDirectoryAndAnotherHistoryGetNothing(t *testing.T) {
 	s := newSite(t)
 	empty := audit.Copy{Place: backend.Dir(t.TempDir())}
-	require.ErrorIs(t, s.Turn(t.Context(), empty, audit.Occasion{}).Failure, audit.ErrUnused)
+	require.ErrorIs(t, s.Turn(s.ctx, empty, audit.Occasion{}).Failure, audit.ErrUnused)
 	require.Zero(t, s.record(empty, auditstate.Present))
 	require.Empty(t, s.files(empty, "."))
 
@@ -160,7 +160,7 @@ func TestWhatIsPrunedDuringARoundIsNotSentAgain(t *testing.T) {
 	s := newSite(t)
 	require.False(t, s.turn(s.target).IsComplete)
 	last := history.Name{Epoch: 1, Number: 6}
-	require.NoError(t, s.Shipped.Create(t.Context(), "pruned/"+history.Range{First: last, Last: last}.String(), nil))
+	require.NoError(t, s.Shipped.Create(s.ctx, "pruned/"+history.Range{First: last, Last: last}.String(), nil))
 	s.harm(s.first(s.target, "^blobs/fc/"), "removed")
 	s.wait(audit.Spread)
 	require.Equal(t, audit.Result{IsComplete: true}, s.turn(s.target))
@@ -193,7 +193,7 @@ func TestNoFailingReadPassesForACompleteCopy(t *testing.T) {
 		}
 		s.harm(lost, "removed")
 		s.wait(24 * time.Hour)
-		res := s.Turn(t.Context(), audit.Copy{Place: f.In(s.Shipped)}, audit.Occasion{})
+		res := s.Turn(s.ctx, audit.Copy{Place: f.In(s.Shipped)}, audit.Occasion{})
 		if res.Failure == nil && res.Damage == nil {
 			require.FileExists(t, lost, f)
 		}
@@ -209,7 +209,7 @@ func TestATurnThatDiesIsRepeated(t *testing.T) {
 	for _, point := range []string{"file copied", "file kept", "file replaced", "turn taken"} {
 		s.harm(s.first(s.own, `\.fsz$`), "cut")
 		s.wait(24 * time.Hour)
-		ctx, die := context.WithCancel(t.Context())
+		ctx, die := context.WithCancel(s.ctx)
 		s.Turn(crashpoint.With(ctx, func(at string) {
 			if at == point {
 				die()
@@ -227,7 +227,7 @@ func (s *site) alterEnd(c audit.Copy) map[string]string {
 	t, dir := s.t, backend.Dir(c.Place.String())
 	s.Step(1, restoretest.AsFull, s.BackingUpBlobs)
 	s.nextDay(c)
-	require.NoError(t, dir.Create(t.Context(), "pruned/00001-0000000004_00001-0000000006", nil))
+	require.NoError(t, dir.Create(s.ctx, "pruned/00001-0000000004_00001-0000000006", nil))
 	stamps := slices.Sorted(maps.Keys(s.files(c, `fsz$`)))[3:6]
 	for name := range s.files(c, `^log/.*[456]$|^(`+stamps[0][:19]+"|"+stamps[1][:19]+"|"+stamps[2][:19]+")") {
 		s.harm(dir.Path(name), "removed")
@@ -240,17 +240,17 @@ func (s *site) alterEnd(c audit.Copy) map[string]string {
 // alter changes an entry, and leaves it valid.
 func (s *site) alter(c audit.Copy, number int64) {
 	t, dir := s.t, backend.Dir(c.Place.String())
-	e, err := repository.ReadLog(dir).Read(t.Context(), history.Name{Epoch: 1, Number: number})
+	e, err := repository.ReadLog(dir).Read(s.ctx, history.Name{Epoch: 1, Number: number})
 	require.NoError(t, err)
 	e.Created = e.Created.Add(time.Second)
 	b, err := e.Encode()
-	require.NoError(t, errors.Join(err, backend.WriteFile(t.Context(), dir, e.Name.Path(), b)))
+	require.NoError(t, errors.Join(err, backend.WriteFile(s.ctx, dir, e.Name.Path(), b)))
 }
 
 func TestAChangedEntryThatNoOtherVouchesForIsNoticed(t *testing.T) {
 	s := newSite(t)
 	good := s.alterEnd(s.target)
-	require.Equal(t, 1, s.Read(t.Context(), s.target, audit.Budget{}).Healed)
+	require.Equal(t, 1, s.Read(s.ctx, s.target, audit.Budget{}).Healed)
 	require.Equal(t, good, s.files(s.target, needed))
 }
 
@@ -259,12 +259,12 @@ func TestAVerificationOfTheRepositoryNoticesThatEntryToo(t *testing.T) {
 	good := s.alterEnd(s.own)
 	var faulty []string
 	o := verify.Options{Local: s.Repo, Record: true, Faulty: func(name string) { faulty = append(faulty, name) }}
-	_, err := verify.Repository(t.Context(), s.Repo, o)
+	_, err := verify.Repository(s.ctx, s.Repo, o)
 	require.ErrorContains(t, err, "has changed since an earlier audit")
 	require.Len(t, s.findings(s.own), 1)
-	require.Equal(t, 1, s.Heal(t.Context(), s.own, faulty).Healed)
+	require.Equal(t, 1, s.Heal(s.ctx, s.own, faulty).Healed)
 	require.Equal(t, good, s.files(s.own, needed))
-	_, err = verify.Repository(t.Context(), s.Repo, o)
+	_, err = verify.Repository(s.ctx, s.Repo, o)
 	require.NoError(t, err)
 	require.Empty(t, s.findings(s.own))
 }
@@ -272,7 +272,7 @@ func TestAVerificationOfTheRepositoryNoticesThatEntryToo(t *testing.T) {
 func TestARepairOfTheRepositoryPutsThatEntryBack(t *testing.T) {
 	s := newSite(t)
 	good := s.alterEnd(s.own)
-	_, err := repair.Repository(t.Context(), repair.RepositoryOptions{Place: s.Repo, Local: s.Repo, From: s.Shipped})
+	_, err := repair.Repository(s.ctx, repair.RepositoryOptions{Place: s.Repo, Local: s.Repo, From: s.Shipped})
 	require.NoError(t, err)
 	require.Equal(t, good, s.files(s.own, needed))
 }
@@ -298,7 +298,7 @@ func TestABlobWithTwoListedContentsIsReportedAndLeftAlone(t *testing.T) {
 	s.harm(stored, "removed")
 	s.harm(s.first(audit.Copy{Place: backend.Dir(s.MasterBlobs())}, "0xfc/"), "changed")
 	s.Step(1, restoretest.AsFull, s.BackingUpBlobs)
-	require.ErrorContains(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage, "different contents")
+	require.ErrorContains(t, s.Read(s.ctx, s.target, audit.Budget{}).Damage, "different contents")
 	require.Equal(t, good, s.files(s.target, "^blobs/"))
 }
 
@@ -372,7 +372,7 @@ func TestAFileThatStaysUnreadableIsNotReplacedOverAndOver(t *testing.T) {
 	s := newSite(t)
 	const entry = "log/00001-0000000005"
 	c := audit.Copy{Place: unreadable{s.Repo, entry}, Dir: string(s.Repo), IsOwn: true}
-	res := s.Turn(t.Context(), c, audit.Occasion{})
+	res := s.Turn(s.ctx, c, audit.Occasion{})
 	require.NoError(t, res.Failure)
 	require.ErrorContains(t, res.Damage, entry)
 	require.Equal(t, 1, res.Healed)

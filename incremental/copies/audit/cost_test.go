@@ -33,7 +33,7 @@ func (emptyFile) Sys() any          { return nil }
 
 // listBlobs makes a new full backup list so many more blobs, which only the listings of the target show.
 func (s *site) listBlobs(count int) {
-	ctx := s.t.Context()
+	ctx := s.ctx
 	full := s.Step(1, restoretest.AsFull, s.BackingUpBlobs)
 	var list bytes.Buffer
 	w, dirs := blob.NewWriter(&list), map[string][]fs.DirEntry{}

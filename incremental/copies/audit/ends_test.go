@@ -25,14 +25,14 @@ func newSiteWithChangedEnd(t *testing.T, isOwn bool) (s *site, dir, other backen
 		c, dir, other = s.own, s.Repo, s.Shipped
 	}
 	good, s.Copies = s.alterEnd(c), []audit.Copy{c}
-	require.ErrorContains(t, s.Read(t.Context(), c, audit.Budget{}).Damage, "has changed since an earlier audit")
+	require.ErrorContains(t, s.Read(s.ctx, c, audit.Budget{}).Damage, "has changed since an earlier audit")
 	return s, dir, other, good
 }
 
 func TestAChangedEntryIsDamageOnEveryHost(t *testing.T) {
 	for _, isOwn := range []bool{false, true} {
 		s, dir, other, good := newSiteWithChangedEnd(t, isOwn)
-		ctx, c := t.Context(), s.Copies[0]
+		ctx, c := s.ctx, s.Copies[0]
 		require.NoError(t, os.RemoveAll(s.Repo.Path("hints")))
 		for _, local := range []backend.Dir{"", dir} {
 			_, err := verify.Repository(ctx, dir, verify.Options{Local: local, Record: true})
@@ -55,7 +55,7 @@ func TestAVerificationNotesAChangedEntryForOtherHosts(t *testing.T) {
 	s := newSite(t)
 	s.alterEnd(s.own)
 	for _, local := range []backend.Dir{s.Repo, ""} {
-		_, err := verify.Repository(t.Context(), s.Repo, verify.Options{Local: local, Record: true})
+		_, err := verify.Repository(s.ctx, s.Repo, verify.Options{Local: local, Record: true})
 		require.ErrorContains(t, err, "has changed since an earlier audit")
 	}
 }
@@ -66,11 +66,11 @@ func TestARepairDoesNotCopyAChangedEntry(t *testing.T) {
 	for name := range s.files(s.own, `^log/.*[456]$`) {
 		s.harm(other.Path(name), "removed")
 	}
-	require.NoError(t, other.Create(t.Context(), "pruned/00001-0000000004_00001-0000000006", nil))
+	require.NoError(t, other.Create(s.ctx, "pruned/00001-0000000004_00001-0000000006", nil))
 	require.NoError(t, os.RemoveAll(s.Repo.Path("hints")))
 	s.harm(other.Path(entry), "cut")
 	cut := s.files(s.own, "^"+entry)
-	_, err := repair.Repository(t.Context(), repair.RepositoryOptions{Place: other, From: dir})
+	_, err := repair.Repository(s.ctx, repair.RepositoryOptions{Place: other, From: dir})
 	require.Error(t, err)
 	require.Equal(t, cut, s.files(s.own, "^"+entry))
 }
@@ -79,16 +79,16 @@ func TestANoteThatCannotBeReadClearsNothing(t *testing.T) {
 	s, dir, _, _ := newSiteWithChangedEnd(t, false)
 	note := s.files(s.target, changedEntries)
 	s.harm(dir.Path(changedEntries), "cut")
-	_, err := verify.Repository(t.Context(), dir, verify.Options{Record: true})
+	_, err := verify.Repository(s.ctx, dir, verify.Options{Record: true})
 	require.ErrorContains(t, err, "entries.faulty is damaged")
-	s.Read(t.Context(), s.target, audit.Budget{})
+	s.Read(s.ctx, s.target, audit.Budget{})
 	require.Equal(t, note, s.files(s.target, changedEntries), "the audit writes it again")
 
-	_, err = verify.Repository(t.Context(), unreadable{dir, changedEntries}, verify.Options{Record: true})
+	_, err = verify.Repository(s.ctx, unreadable{dir, changedEntries}, verify.Options{Record: true})
 	require.ErrorIs(t, err, syscall.EIO)
 	require.NotEmpty(t, s.findings(s.target))
 
-	_, err = verify.Repository(t.Context(), unreadable{s.Repo, changedEntries}, verify.Options{Record: true})
+	_, err = verify.Repository(s.ctx, unreadable{s.Repo, changedEntries}, verify.Options{Record: true})
 	require.NoError(t, err, "there is no finding that it could uphold")
 }
 
@@ -116,18 +116,18 @@ func TestNoVerificationClearsWhatOnlyTheAuditCanSee(t *testing.T) {
 				s.alter(c, int64(n))
 			}
 			s.MayWrite = false
-			require.Error(t, s.Turn(t.Context(), c, audit.Occasion{IsAsked: true}).Damage)
+			require.Error(t, s.Turn(s.ctx, c, audit.Occasion{IsAsked: true}).Damage)
 			var faulty []string
 			o := verify.Options{Record: true, Faulty: func(name string) { faulty = append(faulty, name) }}
-			_, err := verify.Repository(t.Context(), dir, o)
+			_, err := verify.Repository(s.ctx, dir, o)
 			require.True(t, fault.IsDamage(err), err)
 			require.NotEmpty(t, s.findings(c))
 
 			s.MayWrite = true
-			require.NoError(t, s.Heal(t.Context(), c, faulty).Failure)
+			require.NoError(t, s.Heal(s.ctx, c, faulty).Failure)
 			require.Equal(t, good, s.files(c, needed))
 			require.NoFileExists(t, dir.Path(changedEntries))
-			_, err = verify.Repository(t.Context(), dir, o)
+			_, err = verify.Repository(s.ctx, dir, o)
 			require.NoError(t, err)
 			require.Empty(t, s.findings(c))
 		})
@@ -140,11 +140,11 @@ func TestALossThatNoCopyCanMendEndsItsNote(t *testing.T) {
 	s.vanish(s.own, 1, 2, 3)
 	s.vanish(s.target, 1, 2, 3)
 	s.MayWrite = false
-	require.Error(t, s.Turn(t.Context(), s.own, audit.Occasion{IsAsked: true}).Damage)
+	require.Error(t, s.Turn(s.ctx, s.own, audit.Occasion{IsAsked: true}).Damage)
 	s.MayWrite = true
-	require.NoError(t, s.Heal(t.Context(), s.own, nil).Failure)
+	require.NoError(t, s.Heal(s.ctx, s.own, nil).Failure)
 	require.Contains(t, s.warnings.String(), "backups have vanished")
-	_, err := verify.Repository(t.Context(), s.Repo, verify.Options{Record: true})
+	_, err := verify.Repository(s.ctx, s.Repo, verify.Options{Record: true})
 	require.NoError(t, err)
 }
 
@@ -165,7 +165,7 @@ func TestAnotherHostTakesOverTheLossesOfANote(t *testing.T) {
 			s.vanish(c, loss.lost...)
 			s.MayWrite = false
 			for range 2 {
-				require.Error(t, s.Turn(t.Context(), c, audit.Occasion{IsAsked: true}).Damage)
+				require.Error(t, s.Turn(s.ctx, c, audit.Occasion{IsAsked: true}).Damage)
 				require.NotEmpty(t, s.findings(c))
 				require.NoError(t, os.RemoveAll(s.Repo.Path("hints")))
 			}
@@ -188,9 +188,9 @@ func TestAKilledAuditClearsNothingThatItsNoteUpholds(t *testing.T) {
 		isKilled = s.kills("look", nth)
 		hasFinding := len(s.findings(s.target)) > 0
 		require.True(t, isKilled || hasFinding)
-		_, err := verify.Repository(t.Context(), s.Shipped, verify.Options{Record: true})
+		_, err := verify.Repository(s.ctx, s.Shipped, verify.Options{Record: true})
 		require.Equal(t, hasFinding, err != nil, "%d: %v", nth, err)
-		require.NoError(t, s.Turn(t.Context(), s.target, audit.Occasion{Retries: true}).Failure)
+		require.NoError(t, s.Turn(s.ctx, s.target, audit.Occasion{Retries: true}).Failure)
 		require.Equal(t, good, s.files(s.target, needed), nth)
 	}
 }

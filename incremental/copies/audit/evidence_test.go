@@ -101,7 +101,7 @@ func TestAFindingAboutAnUnreadableLogHasNoList(t *testing.T) {
 	for _, name := range s.names(s.own, "^log/") {
 		s.harm(s.Repo.Path(name), "cut")
 	}
-	s.Turn(t.Context(), s.own, audit.Occasion{})
+	s.Turn(s.ctx, s.own, audit.Occasion{})
 	require.Nil(t, s.theFinding(s.own).Files())
 }
 
@@ -116,13 +116,13 @@ func TestTheNextAuditEndsTheFindingOfVerifyAndReadsOnlyItsFiles(t *testing.T) {
 				name := s.names(s.target, pattern)[0]
 				good := restoretest.Read(t, s.Shipped.Path(name))
 				s.harm(s.Shipped.Path(name), how)
-				_, err := verify.Repository(t.Context(), s.Shipped, verify.Options{Record: true})
+				_, err := verify.Repository(s.ctx, s.Shipped, verify.Options{Record: true})
 				require.Error(t, err, what)
 				require.Contains(t, s.theFinding(s.target).Files(), name, what)
 
 				s.Copies = nil
 				s.wait(24 * time.Hour)
-				require.Error(t, s.Turn(t.Context(), s.target, audit.Occasion{}).Damage, what)
+				require.Error(t, s.Turn(s.ctx, s.target, audit.Occasion{}).Damage, what)
 				require.Contains(t, s.findings(s.target)[0].Files(), name, what)
 
 				if healer == "a person" {
@@ -147,8 +147,8 @@ func TestACommandThatMeetsDamageKeepsTheKnownFiles(t *testing.T) {
 	for _, name := range blobs {
 		s.harm(s.Shipped.Path(name), "changed")
 		met := finding.New(finding.DamagedRepository, finding.Thorough, "", errors.New(filepath.Base(name)))
-		finding.Open(t.Context(), "", s.Shipped).
-			Keep(t.Context(), s.Log, met.WithExtent(extent.Of(extent.Hash, name).Partial()))
+		finding.Open(s.ctx, "", s.Shipped).
+			Keep(s.ctx, s.Log, met.WithExtent(extent.Of(extent.Hash, name).Partial()))
 	}
 	require.Nil(t, s.theFinding(s.target).Files(), "the rest of the copy was not examined")
 	s.nextDay(s.target)
@@ -159,7 +159,7 @@ func TestAFindingWithoutAListEndsWithAWholeRoundOfItsDepth(t *testing.T) {
 	s := newSite(t)
 	for _, depth := range []finding.Depth{finding.Recent, finding.Broad, finding.Thorough} {
 		old := finding.New(finding.DamagedRepository, depth, "", errors.New("as 1.0 records it"))
-		require.NoError(t, finding.Open(t.Context(), "", s.Shipped).Add(t.Context(), old))
+		require.NoError(t, finding.Open(s.ctx, "", s.Shipped).Add(s.ctx, old))
 	}
 	s.nextDay(s.target)
 	require.Len(t, s.findings(s.target), 2, "no byte was read")
@@ -167,7 +167,7 @@ func TestAFindingWithoutAListEndsWithAWholeRoundOfItsDepth(t *testing.T) {
 	s.Copies = nil
 	name := s.names(s.target, "^blobs/../")[0]
 	s.harm(s.Shipped.Path(name), "changed")
-	for !s.Read(t.Context(), s.target, audit.Budget{Bytes: 100 << 10}).IsComplete {
+	for !s.Read(s.ctx, s.target, audit.Budget{Bytes: 100 << 10}).IsComplete {
 		require.Len(t, s.findings(s.target), 2)
 	}
 	require.Equal(t, []string{name}, s.theFinding(s.target).Files())

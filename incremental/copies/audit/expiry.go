@@ -40,7 +40,7 @@ var (
 // Outlive prepares a copy for the removal of files from another one, which is the last chance to heal it from there.
 // It reads those that c needs too, and returns a holds.Objection for each reason why some must not go yet, joined.
 func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objections error) {
-	sc := s.newScope(c, auditstate.Present)
+	sc := s.newScope(ctx, c, auditstate.Present)
 	x := &expiryCheck{scope: sc, settler: newSettler(sc, &donorPool{scope: sc}), record: sc.of.Read(ctx, sc.depth)}
 	if x.hasAllSizes(ctx, e) {
 		return nil
@@ -75,7 +75,7 @@ func (s Site) Outlive(ctx context.Context, c Copy, e Expiry) (objections error) 
 
 // Await is Outlive for a copy that has failed to answer. It holds the chains that the copy is not known to have.
 func (s Site) Await(ctx context.Context, c Copy, e Expiry, failure error) (objections error) {
-	return s.newScope(c, auditstate.Present).awaits(ctx, e, failure)
+	return s.newScope(ctx, c, auditstate.Present).awaits(ctx, e, failure)
 }
 
 // awaits takes the chains of an unreachable copy from the records. One that answers, and is empty or unreadable, is

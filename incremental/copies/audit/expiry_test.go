@@ -22,6 +22,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/transport"
@@ -48,7 +49,7 @@ func prune(ctx context.Context, s audit.Site, isRetained bool) (retention.Result
 // prunes reports whether all old chains of the repository are removed.
 func (s *site) prunes(isRetained bool) bool {
 	s.t.Helper()
-	res, err := prune(s.t.Context(), s.Site, isRetained)
+	res, err := prune(s.ctx, s.Site, isRetained)
 	require.NoError(s.t, err)
 	old := res.Chains[:len(res.Chains)-1]
 	held := slices.DeleteFunc(old, func(c retention.PrunedChain) bool { return c.Removed > 0 })
@@ -79,7 +80,7 @@ func TestNoFileExpiresThatAnotherCopyLacks(t *testing.T) {
 				require.True(t, s.prunes(i == 0))
 				require.Equal(t, want, s.files(s.target, needed))
 				s.wait(time.Hour)
-				require.NoError(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage)
+				require.NoError(t, s.Read(s.ctx, s.target, audit.Budget{}).Damage)
 				require.Empty(t, s.findings(s.target))
 			})
 		}
@@ -109,7 +110,7 @@ func TestACopyThatIsDownHoldsOnlyTheChainsThatItIsNotKnownToHave(t *testing.T) {
 		require.NoError(t, s.G.Pack(s.G.LastTID()))
 		s.Backup(s.BackingUpBlobs)
 		if i == 0 {
-			_, err := transport.Ship(t.Context(), shipment(s.Repo, s.Shipped))
+			_, err := transport.Ship(s.ctx, shipment(s.Repo, s.Shipped))
 			require.NoError(t, err)
 		}
 	}
@@ -137,7 +138,7 @@ func TestAPruneThatStopsWhileItHealsHasRemovedNothing(t *testing.T) {
 	own, want := s.files(s.own, needed+"|^pruned"), s.files(s.target, needed)
 	s.harm(s.first(s.target, `\.fsz$`), "changed")
 	for _, point := range []string{"file copied", "file kept", "file replaced"} {
-		ctx, stop := context.WithCancel(t.Context())
+		ctx, stop := context.WithCancel(s.ctx)
 		ctx = crashpoint.With(ctx, func(at string) {
 			if at == point {
 				assert.Equal(t, own, s.files(s.own, needed+"|^pruned"))
@@ -156,11 +157,13 @@ func TestAPruneThatStopsWhileItHealsHasRemovedNothing(t *testing.T) {
 }
 
 func TestAPruneThatIsKilledWhileItHealsHasRemovedNothing(t *testing.T) {
-	if args := strings.Split(os.Getenv("KILLED_PRUNE"), "\n"); len(args) == 3 {
+	if args := strings.Split(os.Getenv("KILLED_PRUNE"), "\n"); len(args) == 4 {
+		now, err := time.Parse(time.RFC3339, args[3])
+		require.NoError(t, err)
 		repo, target := backend.Dir(args[0]), audit.Copy{Place: backend.Dir(args[1])}
 		s := audit.Site{Repository: repo, Copies: []audit.Copy{{Place: repo, IsOwn: true}, target}, MayWrite: true,
 			Log: slog.Default()}
-		_, err := prune(crashpoint.With(t.Context(), func(at string) {
+		_, err = prune(crashpoint.With(clock.With(t.Context(), clock.Stopped(now)), func(at string) {
 			if at == args[2] {
 				_ = syscall.Kill(os.Getpid(), syscall.SIGKILL)
 			}
@@ -172,7 +175,8 @@ func TestAPruneThatIsKilledWhileItHealsHasRemovedNothing(t *testing.T) {
 		own, want := s.files(s.own, needed+"|^pruned"), s.files(s.target, needed)
 		s.harm(s.first(s.target, `\.fsz$`), "changed")
 		child := exec.Command(os.Args[0], "-test.run", t.Name())
-		child.Env = append(os.Environ(), fmt.Sprintf("KILLED_PRUNE=%s\n%s\n%s", s.Repo, s.Shipped, point))
+		child.Env = append(os.Environ(), fmt.Sprintf("KILLED_PRUNE=%s\n%s\n%s\n%s", s.Repo, s.Shipped, point,
+			s.now.Format(time.RFC3339)))
 		out, err := child.CombinedOutput()
 		require.EqualError(t, err, "signal: killed", string(out))
 		require.Equal(t, own, s.files(s.own, needed+"|^pruned"))

@@ -40,7 +40,7 @@ func (s Site) Fill(ctx context.Context, c Copy, f Filling) {
 	if c.Policies == nil || c.Err != nil || !s.MayWrite {
 		return
 	}
-	fl := filler{scope: s.newScope(c, auditstate.Present), policy: c.Policies().OfShip}
+	fl := filler{scope: s.newScope(ctx, c, auditstate.Present), policy: c.Policies().OfShip}
 	if fl.of.MissingMount(ctx) != "" { // they must not fill the disk below
 		return
 	}

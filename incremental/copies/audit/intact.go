@@ -31,7 +31,7 @@ func (b Budget) forFiles(overhead int64) int64 { return max(b.Bytes-b.spent-over
 // Read continues the round that compares the stored bytes with their hashes: the chains from the newest to the oldest,
 // and then the blobs. Without a limit it reads everything.
 func (s Site) Read(ctx context.Context, c Copy, b Budget) Result {
-	sc := s.newScope(c, auditstate.Intact)
+	sc := s.newScope(ctx, c, auditstate.Intact)
 	r := newRun(sc, sc.of.Read(ctx, sc.depth))
 	ex := r.settler.examiner
 	return r.do(ctx, func(ctx context.Context) error {
@@ -52,7 +52,7 @@ func (s Site) Read(ctx context.Context, c Copy, b Budget) Result {
 
 // Heal puts back the files of a copy that a verification has complained of. It clears no finding.
 func (s Site) Heal(ctx context.Context, c Copy, files []string) (res Result) {
-	sc := s.newScope(c, auditstate.Intact)
+	sc := s.newScope(ctx, c, auditstate.Intact)
 	st := newSettler(sc, &donorPool{scope: sc})
 	for _, name := range files {
 		st.examiner.doubts[name] = true

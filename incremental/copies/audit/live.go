@@ -39,7 +39,7 @@ var liveTurn = 10 * time.Second
 
 // IsDue reports whether a turn is. The first call only begins the record: backup and watch examine a new directory.
 func (l Live) IsDue(ctx context.Context) bool {
-	now, _ := clock.Now()
+	now := clock.Now(ctx)
 	rec := l.Records.Read(ctx, auditstate.Present)
 	if rec.Due.IsZero() {
 		rec.Tried, rec.Due = now.UTC(), now.UTC().Add(Period)
@@ -56,7 +56,7 @@ func (l Live) Turn(ctx context.Context, src backend.Source, head history.Ref) {
 	} else if err == nil { // without it, two runs may do the same work
 		defer lock.Close()
 	}
-	now, _ := clock.Now()
+	now := clock.Now(ctx)
 	now, rec := now.UTC().Truncate(time.Second), l.Records.Read(ctx, auditstate.Present)
 	if rec.Round.Began.IsZero() {
 		rec.Round = auditstate.Round{Began: now}
@@ -70,7 +70,7 @@ func (l Live) Turn(ctx context.Context, src backend.Source, head history.Ref) {
 	if !l.IsStandby {
 		findings = finding.Open(ctx, "", l.Records.Repository)
 		if e, err := repository.ReadLog(l.Records.Repository).Read(ctx, head.Name); err == nil {
-			findings.For(finding.Master{Epoch: e.Epoch, Data: e.Entry.Path})
+			findings.For(ctx, finding.Master{Epoch: e.Epoch, Data: e.Entry.Path})
 		}
 	}
 	switch err = l.turn(ctx, src, head, findings, &rec, limit); {
@@ -189,7 +189,7 @@ type added struct {
 // needs returns the last increment up to an entry, and the stored blobs of its chain.
 func (l Live) needs(ctx context.Context, src backend.Source, head history.Ref) (last repository.Increment, _ blobs,
 	err error) {
-	log, file, known := repository.ReadLog(src), l.Records.File("inventory"), added{}
+	log, file, known := repository.ReadLog(src), l.Records.File(ctx, "inventory"), added{}
 	upTo := func(at history.Ref) (repository.Increment, error) {
 		r, ok, err := log.NewestIncrement(ctx, at)
 		if err != nil || !ok {

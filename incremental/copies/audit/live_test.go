@@ -20,8 +20,8 @@ func (s *site) liveTurn() int64 {
 	l := audit.Live{Data: s.G.Path(), Blobs: s.MasterBlobs(), Log: s.Site.Log,
 		Records: auditstate.Of{Repository: s.Repo, Copy: s.MasterBlobs()}}
 	src := &counted{Place: s.Repo}
-	if l.IsDue(s.t.Context()) {
-		l.Turn(s.t.Context(), src, hints.Own(s.t.Context(), s.Repo).Log.Head)
+	if l.IsDue(s.ctx) {
+		l.Turn(s.ctx, src, hints.Own(s.ctx, s.Repo).Log.Head)
 	}
 	return src.requests.Load()
 }

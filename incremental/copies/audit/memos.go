@@ -28,26 +28,26 @@ func (ex *examiner) memos() memos {
 
 const memoExt = "chain-"
 
-func (m memos) name(last history.Ref) string {
-	name := m.File(fmt.Sprintf("%s%x", memoExt, last.SHA256[:16]))
+func (m memos) name(ctx context.Context, last history.Ref) string {
+	name := m.File(ctx, fmt.Sprintf("%s%x", memoExt, last.SHA256[:16]))
 	m.used[name] = true
 	return name
 }
 
 func (m memos) read(ctx context.Context, last history.Ref) (p part, ok bool) {
-	name := m.name(last)
+	name := m.name(ctx, last)
 	ok = !m.isOff && auditstate.Load(ctx, m.Repository, name, &p) == nil
 	return p, ok
 }
 
 func (m memos) write(ctx context.Context, last history.Ref, p part) (isStored bool) {
-	return !m.isOff && auditstate.Save(ctx, m.Repository, m.name(last), p) == nil
+	return !m.isOff && auditstate.Save(ctx, m.Repository, m.name(ctx, last), p) == nil
 }
 
 // sweep removes those of the chains that are gone.
 func (m memos) sweep(ctx context.Context) {
 	entries, _ := m.Repository.List(ctx, auditstate.Dir)
-	prefix := m.File(memoExt)
+	prefix := m.File(ctx, memoExt)
 	for _, e := range entries {
 		if name := auditstate.Dir + "/" + e.Name(); strings.HasPrefix(name, prefix) && !m.used[name] {
 			_ = m.Repository.Remove(ctx, name)

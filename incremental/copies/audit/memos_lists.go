@@ -24,7 +24,7 @@ type oldLists struct {
 }
 
 func (ex *examiner) oldLists(ctx context.Context, m memos) *oldLists {
-	o := &oldLists{store: m.Repository, file: m.name(history.Ref{}), lock: ex.lockHealing, isOff: m.isOff,
+	o := &oldLists{store: m.Repository, file: m.name(ctx, history.Ref{}), lock: ex.lockHealing, isOff: m.isOff,
 		needed: map[auditstate.List]blobs{}}
 	o.open = func() auditstate.Union { return auditstate.OpenUnion(ctx, o.store, o.file) }
 	if !o.isOff {

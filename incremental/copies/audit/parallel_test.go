@@ -28,7 +28,7 @@ func TestARoundOfReadsContinuesWithinItsBudget(t *testing.T) {
 	var sum audit.Result
 	for !sum.IsComplete {
 		require.Zero(t, s.record(s.target, auditstate.Intact).Since)
-		res := s.Read(t.Context(), s.target, audit.Budget{Bytes: 64 << 10})
+		res := s.Read(s.ctx, s.target, audit.Budget{Bytes: 64 << 10})
 		require.NoError(t, res.Failure)
 		require.LessOrEqual(t, res.Files, int64(4))
 		sum = audit.Result{Files: sum.Files + res.Files, Healed: sum.Healed + res.Healed, IsComplete: res.IsComplete}

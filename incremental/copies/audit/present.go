@@ -44,7 +44,7 @@ type Occasion struct {
 // Turn takes the share of the daily round that is due by the clock. If none is, it reads only this host's files. The
 // first turn compares the log and the data files, and notes the needed blobs; the others list directories of blobs.
 func (s Site) Turn(ctx context.Context, c Copy, o Occasion) Result {
-	sc := s.newScope(c, auditstate.Present)
+	sc := s.newScope(ctx, c, auditstate.Present)
 	record := sc.of.Read(ctx, sc.depth)
 	if c.IsOwn && o.Suspicion == "" && !o.IsAsked {
 		o.Suspicion = sc.foundByOthers(ctx, record.Reported)
@@ -145,7 +145,7 @@ func (r *run) dirsDone() int {
 }
 
 func (r *run) turn(ctx context.Context) (err error) {
-	rec, file, inv := &r.record, r.of.File("inventory"), new(inventory)
+	rec, file, inv := &r.record, r.of.File(ctx, "inventory"), new(inventory)
 	isNew := r.now.Sub(rec.Round.Began) >= Period ||
 		auditstate.LoadParts(ctx, r.Repository, file, inv.parts()) != nil || !inv.Began.Equal(rec.Round.Began)
 	if isNew {

@@ -27,8 +27,8 @@ type scope struct {
 	isSuspected bool
 }
 
-func (s Site) newScope(c Copy, d auditstate.Depth) *scope {
-	now, _ := clock.Now() // the command has failed without it
+func (s Site) newScope(ctx context.Context, c Copy, d auditstate.Depth) *scope {
+	now := clock.Now(ctx)
 	of := auditstate.Of{Repository: s.Repository, Copy: c.Place.String()}
 	return &scope{Site: s, Copy: c, of: of, depth: d, now: now.UTC().Truncate(time.Second)}
 }

@@ -22,6 +22,7 @@ import (
 	"zodbrepl/incremental/copies/audit"
 	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -30,6 +31,8 @@ type site struct {
 	*restoretest.Pair
 	audit.Site
 	t           *testing.T
+	ctx         context.Context // its clock shows now
+	now         time.Time
 	own, target audit.Copy
 	counted     *counted
 	warnings    bytes.Buffer
@@ -48,6 +51,7 @@ func newSite(t *testing.T) *site {
 
 func siteOf(t *testing.T, p *restoretest.Pair) *site {
 	s := &site{Pair: p, t: t}
+	s.ctx = clock.With(t.Context(), func() time.Time { return s.now })
 	s.counted = &counted{Place: s.Shipped}
 	s.own, s.target = audit.Copy{Place: s.Repo, Dir: string(s.Repo), IsOwn: true}, audit.Copy{Place: s.counted}
 	s.Site = audit.Site{Repository: s.Repo, Copies: []audit.Copy{s.own, s.target}, MayWrite: true,
@@ -56,11 +60,11 @@ func siteOf(t *testing.T, p *restoretest.Pair) *site {
 	return s
 }
 
-func (s *site) wait(d time.Duration) { s.t.Setenv("ZODBREPL_NOW", s.Forward(d).Format(time.RFC3339)) }
+func (s *site) wait(d time.Duration) { s.now = s.Forward(d).Truncate(time.Second) }
 
 func (s *site) turn(c audit.Copy) audit.Result {
 	s.t.Helper()
-	res := s.Turn(s.t.Context(), c, audit.Occasion{})
+	res := s.Turn(s.ctx, c, audit.Occasion{})
 	require.NoError(s.t, res.Failure)
 	return res
 }
@@ -72,11 +76,11 @@ func (s *site) nextDay(c audit.Copy) audit.Result {
 }
 
 func (s *site) record(c audit.Copy, d auditstate.Depth) auditstate.Record {
-	return auditstate.Of{Repository: s.Repo, Copy: c.Place.String()}.Read(s.t.Context(), d)
+	return auditstate.Of{Repository: s.Repo, Copy: c.Place.String()}.Read(s.ctx, d)
 }
 
 func (s *site) findings(c audit.Copy) []finding.Finding {
-	return finding.Open(s.t.Context(), "", c.Place).All()
+	return finding.Open(s.ctx, "", c.Place).All()
 }
 
 // files returns the contents of the files of a copy that match a regular expression.

@@ -64,7 +64,7 @@ func TestAPruneNeitherForcesNorReadsAFileThatIsPutOff(t *testing.T) {
 
 	from := &counted{Place: s.Shipped}
 	goes := func(name string) bool { return name == filepath.Base(lost) }
-	require.Error(t, s.Outlive(t.Context(), s.own, audit.Expiry{From: from, Goes: goes}), "the last copy must stay")
+	require.Error(t, s.Outlive(s.ctx, s.own, audit.Expiry{From: from, Goes: goes}), "the last copy must stay")
 	require.Equal(t, before, slices.Sorted(maps.Keys(s.files(s.own, needed))))
 	require.Zero(t, from.requests.Load())
 }

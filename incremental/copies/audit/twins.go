@@ -25,7 +25,7 @@ import (
 // Read compares its copy again, and reports if that fails.
 func (s Site) CompareEntries(ctx context.Context, targets ...Copy) (isOwnDamaged bool) {
 	for _, c := range targets {
-		sc := s.newScope(c, auditstate.Intact)
+		sc := s.newScope(ctx, c, auditstate.Intact)
 		el := election{scope: sc, pool: &donorPool{scope: sc}, log: newExaminer(sc).metered()}
 		is, _ := el.compareEntries(ctx)
 		isOwnDamaged = isOwnDamaged || is

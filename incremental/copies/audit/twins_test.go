@@ -32,7 +32,7 @@ func (s *site) forget() {
 	require.NoError(s.t, os.RemoveAll(s.Repo.Path("hints")))
 	s.Backup(s.BackingUpBlobs)
 	for _, c := range s.Copies {
-		s.Turn(s.t.Context(), c, audit.Occasion{})
+		s.Turn(s.ctx, c, audit.Occasion{})
 	}
 }
 
@@ -53,7 +53,7 @@ func (s *site) flip(c audit.Copy, entry, member string) {
 	dir := backend.Dir(c.Place.String())
 	b := restoretest.Read(s.t, dir.Path(entry))
 	b[regexp.MustCompile(`"` + member + `": .*\d`).FindIndex(b)[1]-1] ^= 1
-	require.NoError(s.t, backend.WriteFile(s.t.Context(), dir, entry, b))
+	require.NoError(s.t, backend.WriteFile(s.ctx, dir, entry, b))
 }
 
 func (s *site) rehash(c audit.Copy) { s.flip(c, newestEntry, "stored_sha256") }
@@ -61,9 +61,9 @@ func (s *site) rehash(c audit.Copy) { s.flip(c, newestEntry, "stored_sha256") }
 // settle does what verify does.
 func (s *site) settle() {
 	s.t.Helper()
-	s.CompareEntries(s.t.Context(), s.Copies[1:]...)
+	s.CompareEntries(s.ctx, s.Copies[1:]...)
 	for _, c := range s.Copies {
-		res := s.Read(s.t.Context(), c, audit.Budget{})
+		res := s.Read(s.ctx, c, audit.Budget{})
 		require.NoError(s.t, errors.Join(res.Failure, res.Damage))
 	}
 }
@@ -80,7 +80,7 @@ func TestTwinsAreSettledWithoutRecords(t *testing.T) {
 			good := s.files(s.own, `^log/.*[36]$`)
 			isOwn := harm(s)
 			s.forget()
-			require.Equal(t, isOwn, s.CompareEntries(t.Context(), s.Copies[1:]...))
+			require.Equal(t, isOwn, s.CompareEntries(s.ctx, s.Copies[1:]...))
 			s.settle()
 			for _, c := range s.Copies {
 				require.Subset(t, good, s.files(c, `^log/.*[36]$`))
@@ -95,12 +95,12 @@ func TestTwinsAreSettledWithoutRecords(t *testing.T) {
 func TestARecordBreaksATieAgainstTheRepository(t *testing.T) {
 	s := newSite(t)
 	s.ship()
-	good, seen := s.files(s.own, needed), hints.Own(t.Context(), s.Repo).Log.Head
+	good, seen := s.files(s.own, needed), hints.Own(s.ctx, s.Repo).Log.Head
 	s.alter(s.own, 6)
-	require.True(t, s.CompareEntries(t.Context(), s.target))
-	require.Equal(t, 1, s.Read(t.Context(), s.own, audit.Budget{}).Healed)
+	require.True(t, s.CompareEntries(s.ctx, s.target))
+	require.Equal(t, 1, s.Read(s.ctx, s.own, audit.Budget{}).Healed)
 	require.Equal(t, good, s.files(s.own, needed))
-	require.Equal(t, seen, hints.Own(t.Context(), s.Repo).Log.Head)
+	require.Equal(t, seen, hints.Own(s.ctx, s.Repo).Log.Head)
 }
 
 func TestAStandbyDoesNotOutvoteWhatWasShipped(t *testing.T) {
@@ -110,7 +110,7 @@ func TestAStandbyDoesNotOutvoteWhatWasShipped(t *testing.T) {
 	s.ship()
 	s.alter(s.target, 7)
 	s.follow()
-	require.False(t, s.CompareEntries(t.Context(), s.target))
+	require.False(t, s.CompareEntries(s.ctx, s.target))
 }
 
 func TestATwinThatDoesNotFitItsDataReplacesNoOther(t *testing.T) {
@@ -121,9 +121,9 @@ func TestATwinThatDoesNotFitItsDataReplacesNoOther(t *testing.T) {
 	require.NoError(t, os.RemoveAll(s.Repo.Path("hints")))
 	s.Grow(1)
 	s.Backup(s.BackingUpBlobs) // the repository now vouches for it
-	s.CompareEntries(t.Context(), s.target)
-	require.Error(t, s.Read(t.Context(), s.own, audit.Budget{}).Damage)
-	s.Read(t.Context(), s.target, audit.Budget{})
+	s.CompareEntries(s.ctx, s.target)
+	require.Error(t, s.Read(s.ctx, s.own, audit.Budget{}).Damage)
+	s.Read(s.ctx, s.target, audit.Budget{})
 	require.Equal(t, good, s.files(s.target, needed))
 }
 
@@ -134,13 +134,13 @@ func newTie(t *testing.T) (s *site, good map[string]string) {
 	good = s.files(s.target, needed)
 	s.alter(s.own, 6)
 	s.forget()
-	require.ErrorContains(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage, "either may be damaged")
+	require.ErrorContains(t, s.Read(s.ctx, s.target, audit.Budget{}).Damage, "either may be damaged")
 	return s, good
 }
 
 func TestOnlyARepairEndsATie(t *testing.T) {
 	s, good := newTie(t)
-	ctx := t.Context()
+	ctx := s.ctx
 	_, err := verify.Repository(ctx, s.Shipped, verify.Options{Record: true})
 	require.ErrorContains(t, err, "either may be damaged")
 	_, err = transport.Ship(ctx, shipment(s.Repo, s.Shipped))
@@ -172,14 +172,14 @@ func TestWhatIsOnlyLikelyReplacesNoEntry(t *testing.T) {
 			good := s.files(s.own, needed)
 			harm(s)
 			s.forget()
-			s.CompareEntries(t.Context(), s.target)
-			require.ErrorContains(t, s.Read(t.Context(), s.own, audit.Budget{}).Damage, "either may be damaged")
+			s.CompareEntries(s.ctx, s.target)
+			require.ErrorContains(t, s.Read(s.ctx, s.own, audit.Budget{}).Damage, "either may be damaged")
 			require.NotEmpty(t, s.findings(s.own))
 			require.Equal(t, good, s.files(s.own, needed))
-			_, err := transport.Ship(t.Context(), shipment(s.Repo, s.Shipped))
+			_, err := transport.Ship(s.ctx, shipment(s.Repo, s.Shipped))
 			require.ErrorContains(t, err, "either may be damaged")
 
-			_, err = repair.Repository(t.Context(),
+			_, err = repair.Repository(s.ctx,
 				repair.RepositoryOptions{Place: s.Repo, Local: s.Repo, From: s.Shipped})
 			require.NoError(t, err)
 			s.Step(1, s.BackingUpBlobs)
@@ -205,9 +205,9 @@ const oldEnd = "log/00001-0000000003"
 func newSiteWithLoneEnd(t *testing.T) *site {
 	s := newSite(t)
 	s.alterEnd(s.target)
-	require.NoError(t, backend.WriteFile(t.Context(), s.Shipped, oldEnd, restoretest.Read(t, s.Repo.Path(oldEnd))))
+	require.NoError(t, backend.WriteFile(s.ctx, s.Shipped, oldEnd, restoretest.Read(t, s.Repo.Path(oldEnd))))
 	s.vanish(s.own, 1, 2, 3)
-	require.NoError(t, s.Repo.Create(t.Context(), "pruned/00001-0000000001_00001-0000000003", nil))
+	require.NoError(t, s.Repo.Create(s.ctx, "pruned/00001-0000000001_00001-0000000003", nil))
 	return s
 }
 
@@ -216,7 +216,7 @@ func TestAnEntryThatOnlyOneTargetHasIsComparedWithItsTransactions(t *testing.T) 
 		s := newSiteWithLoneEnd(t)
 		s.flip(s.target, oldEnd, member)
 		s.forget()
-		require.Error(t, s.Read(t.Context(), s.target, audit.Budget{}).Damage, member)
+		require.Error(t, s.Read(s.ctx, s.target, audit.Budget{}).Damage, member)
 	}
 }
 
@@ -239,7 +239,7 @@ func TestEntriesThatCannotBeComparedFailTheVerification(t *testing.T) {
 	s := newSite(t)
 	s.ship()
 	s.Copies[0].Place = forbidden{s.Repo}
-	require.ErrorIs(t, s.Read(t.Context(), s.target, audit.Budget{}).Failure, fs.ErrPermission)
+	require.ErrorIs(t, s.Read(s.ctx, s.target, audit.Budget{}).Failure, fs.ErrPermission)
 	require.NotEmpty(t, s.record(s.target, auditstate.Intact).Failure)
 }
 
@@ -252,7 +252,7 @@ func TestAKilledVoteReplacesNoGoodEntry(t *testing.T) {
 		s.forget()
 		isKilled = s.kills("verify", nth)
 		for _, c := range slices.Backward(s.Copies) { // a backup may come before the next verification
-			s.Turn(t.Context(), c, audit.Occasion{IsAsked: true})
+			s.Turn(s.ctx, c, audit.Occasion{IsAsked: true})
 			require.Equal(t, good, s.files(s.target, needed), nth)
 		}
 		s.settle()

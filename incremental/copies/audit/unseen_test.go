@@ -22,6 +22,7 @@ import (
 	"zodbrepl/incremental/copies/audit"
 	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/verify"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/restoretest"
@@ -34,7 +35,7 @@ func shipment(repo, target backend.Dir) transport.ShipOptions {
 }
 
 func (s *site) ship() {
-	_, err := transport.Ship(s.t.Context(), shipment(s.Repo, s.Shipped))
+	_, err := transport.Ship(s.ctx, shipment(s.Repo, s.Shipped))
 	require.NoError(s.t, err)
 }
 
@@ -55,11 +56,11 @@ func TestKilledChild(t *testing.T) {
 		}
 	})
 	repo, target := backend.Dir(args[2]), backend.Dir(args[3])
-	now, err := time.Parse(time.RFC3339, os.Getenv("ZODBREPL_NOW"))
+	now, err := time.Parse(time.RFC3339, args[5])
+	ctx = clock.With(ctx, clock.Stopped(now))
 	switch args[0] {
 	case "backup":
-		_, err = incremental.Backup(ctx, incremental.BackupOptions{Repository: repo, Data: args[4], Full: true,
-			Now: func() time.Time { return now }})
+		_, err = incremental.Backup(ctx, incremental.BackupOptions{Repository: repo, Data: args[4], Full: true})
 	case "ship":
 		_, err = transport.Ship(ctx, shipment(repo, target))
 	case "continue":
@@ -85,7 +86,8 @@ func (s *site) kills(work string, nth int) bool {
 	s.wait(time.Minute)
 	child := exec.Command(os.Args[0], "-test.run", "TestKilledChild")
 	child.Env = append(os.Environ(),
-		fmt.Sprintf("KILLED_CHILD=%s\n%d\n%s\n%s\n%s", work, nth, s.Repo, s.Shipped, s.G.Path()))
+		fmt.Sprintf("KILLED_CHILD=%s\n%d\n%s\n%s\n%s\n%s", work, nth, s.Repo, s.Shipped, s.G.Path(),
+			s.now.Format(time.RFC3339)))
 	out, err := child.CombinedOutput()
 	if err != nil || nth == 1 {
 		require.EqualError(s.t, err, "signal: killed", string(out))
@@ -148,7 +150,7 @@ func TestTheOldChainsOfAnEmptiedTargetOutliveAKilledAudit(t *testing.T) {
 		s.Backup(restoretest.AsFull)
 		o := shipment(s.Repo, s.Shipped)
 		o.AfterBackup = true
-		_, err := transport.Ship(t.Context(), o)
+		_, err := transport.Ship(s.ctx, o)
 		require.NoError(t, err)
 		s.Step(1)
 		isKilled = s.kills("audit", nth)
@@ -163,10 +165,10 @@ func TestAnEmptiedRepositoryIsKnownWhereverItsBackupWasKilled(t *testing.T) {
 	for nth, isKilled := 1, true; isKilled; nth++ {
 		require.NoError(t, errors.Join(os.RemoveAll(string(s.Repo)), os.Mkdir(string(s.Repo), 0o750)))
 		isKilled = s.kills("continue", nth)
-		_, err := transport.Continue(t.Context(), transport.ContinueOptions{Repository: s.Repo, Data: s.G.Path(),
+		_, err := transport.Continue(s.ctx, transport.ContinueOptions{Repository: s.Repo, Data: s.G.Path(),
 			Targets: []string{string(s.Shipped)}})
 		require.NoError(t, err)
-		require.True(t, auditstate.OfOwn(s.Repo).WasEmptied(t.Context()), nth)
+		require.True(t, auditstate.OfOwn(s.Repo).WasEmptied(s.ctx), nth)
 	}
 }
 
@@ -231,7 +233,7 @@ func newSiteWithBlockedEnd(t *testing.T) (s *site, good map[string]string) {
 	s.harm(s.Shipped.Path("log/00001-0000000002"), "removed")
 	s.harm(s.Shipped.Path("log/00001-0000000003"), "removed")
 	s.harm(s.first(s.target, `deltafsz$`), "cut")
-	_, err := transport.Ship(t.Context(), shipment(s.Repo, s.Shipped))
+	_, err := transport.Ship(s.ctx, shipment(s.Repo, s.Shipped))
 	require.ErrorIs(t, err, backend.ErrNameTaken)
 	return s, good
 }
@@ -248,10 +250,10 @@ func TestALostEndComesBackWhereverItsHealingWasKilled(t *testing.T) {
 	for nth, isKilled := 1, true; isKilled; nth++ {
 		s, good := newSiteWithBlockedEnd(t)
 		isKilled = s.kills("audit", nth)
-		_, err := verify.Repository(t.Context(), s.Shipped, verify.Options{})
+		_, err := verify.Repository(s.ctx, s.Shipped, verify.Options{})
 		isBare := len(s.files(s.target, `^log/.*2$`)) == 1 && err != nil
 		hadBareEntry = hadBareEntry || isBare
-		_, _ = transport.Ship(t.Context(), shipment(s.Repo, s.Shipped)) // the schedule goes on
+		_, _ = transport.Ship(s.ctx, shipment(s.Repo, s.Shipped)) // the schedule goes on
 		s.wait(time.Minute)
 		require.NoError(t, s.turn(s.target).Damage, nth)
 		s.ship()

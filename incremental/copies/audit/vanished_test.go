@@ -73,7 +73,7 @@ func TestTheReturnOfAChainMayDieAfterAnyFile(t *testing.T) {
 	for files := range 5 {
 		s.vanish(s.target, 1, 2, 3)
 		s.wait(24 * time.Hour)
-		ctx, die := context.WithCancel(t.Context())
+		ctx, die := context.WithCancel(s.ctx)
 		var replaced atomic.Int64
 		s.Turn(crashpoint.With(ctx, func(at string) {
 			if at == "file replaced" && replaced.Add(1) > int64(files) {
@@ -95,7 +95,7 @@ func TestAVanishedChainIsNotGivenUpWhileACopyIsOutOfReach(t *testing.T) {
 	for _, away := range []audit.Copy{{Place: s.Shipped, Err: fault.Unreachable}, {Place: backend.Dir(t.TempDir())}} {
 		s.Copies[1] = away
 		s.wait(24 * time.Hour)
-		require.ErrorContains(t, s.Turn(t.Context(), s.own, audit.Occasion{}).Failure, "have vanished")
+		require.ErrorContains(t, s.Turn(s.ctx, s.own, audit.Occasion{}).Failure, "have vanished")
 		require.Len(t, s.findings(s.own), 1, "it holds back the prune of the other copies")
 		require.Equal(t, complete, s.record(s.own, auditstate.Present).Since)
 	}
@@ -109,7 +109,7 @@ func TestAVanishedChainIsNotGivenUpWhileACopyIsOutOfReach(t *testing.T) {
 func TestAPrunedChainHasNotVanished(t *testing.T) {
 	s := newSite(t)
 	s.nextDay(s.target)
-	require.NoError(t, s.Shipped.Create(t.Context(), "pruned/00001-0000000001_00001-0000000003", nil))
+	require.NoError(t, s.Shipped.Create(s.ctx, "pruned/00001-0000000001_00001-0000000003", nil))
 	s.vanish(s.target, 1, 2, 3)
 	require.Equal(t, audit.Result{IsComplete: true}, s.nextDay(s.target))
 	require.Empty(t, s.warnings.String())
@@ -137,7 +137,7 @@ func TestAnEmptiedCopyGetsNoEntriesWhoseDataCannotFollow(t *testing.T) {
 	donors := map[string]func(*site){
 		"encrypted": func(s *site) { s.Copies[0] = audit.Copy{Place: sealed{s.Repo}} },
 		"entries only": func(s *site) {
-			require.NoError(s.t, s.Repo.Create(t.Context(), "pruned/00001-0000000001_00001-0000000003", nil))
+			require.NoError(s.t, s.Repo.Create(s.ctx, "pruned/00001-0000000001_00001-0000000003", nil))
 		},
 	}
 	for name, spoil := range donors {
@@ -146,12 +146,12 @@ func TestAnEmptiedCopyGetsNoEntriesWhoseDataCannotFollow(t *testing.T) {
 			s.nextDay(s.target)
 			s.vanish(s.target, 1, 2, 3)
 			rest, of := s.files(s.target, needed), auditstate.Of{Repository: s.Repo, Copy: s.Shipped.String()}
-			require.NoError(t, of.NoteEmptied(t.Context(), auditstate.Healing{WasEmpty: true, IsNewDisk: isNewDisk}))
+			require.NoError(t, of.NoteEmptied(s.ctx, auditstate.Healing{WasEmpty: true, IsNewDisk: isNewDisk}))
 			spoil(s)
 
 			require.NoError(t, s.nextDay(s.target).Damage, name)
 			require.Equal(t, rest, s.files(s.target, needed), name)
-			losses := slices.DeleteFunc(of.Healings(t.Context(), s.Forward(0)), func(h auditstate.Healing) bool {
+			losses := slices.DeleteFunc(of.Healings(s.ctx, s.Forward(0)), func(h auditstate.Healing) bool {
 				return h.Lost == ""
 			})
 			if isNewDisk {
@@ -172,14 +172,14 @@ func TestTheLostEndOfAChainIsNoDamageOnceTheRestIsPruned(t *testing.T) {
 		s.harm(s.Shipped.Path("log/00001-0000000003"), "removed")
 		s.Copies[0].Err = fault.Unreachable
 		s.wait(24 * time.Hour)
-		require.Error(t, s.Turn(t.Context(), s.target, audit.Occasion{}).Damage)
+		require.Error(t, s.Turn(s.ctx, s.target, audit.Occasion{}).Damage)
 		require.FileExists(t, s.Shipped.Path(changedEntries))
 
-		require.NoError(t, s.Shipped.Create(t.Context(), "pruned/00001-0000000001_00001-0000000002", nil))
+		require.NoError(t, s.Shipped.Create(s.ctx, "pruned/00001-0000000001_00001-0000000002", nil))
 		s.vanish(s.target, 1, 2)
 		s.harm(s.first(s.target, "deltafsz$"), "removed")
 		if isVerified {
-			_, err := verify.Repository(t.Context(), s.Shipped, verify.Options{Record: true})
+			_, err := verify.Repository(s.ctx, s.Shipped, verify.Options{Record: true})
 			require.NoError(t, err)
 		}
 		require.NoError(t, s.nextDay(s.target).Damage)

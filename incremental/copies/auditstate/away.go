@@ -116,9 +116,9 @@ func (o Of) setAside(ctx context.Context, gone Away, away []Away, found history.
 		}
 	}
 
-	name, content := o.encode(gone)
+	name, content := o.encode(ctx, gone)
 	isStored := func(a Away) bool {
-		stored, _ := o.encode(a)
+		stored, _ := o.encode(ctx, a)
 		return stored == name
 	}
 	if !slices.ContainsFunc(outdated, isStored) {
@@ -132,7 +132,7 @@ func (o Of) setAside(ctx context.Context, gone Away, away []Away, found history.
 func (o Of) removeAway(ctx context.Context, disks []Away) error {
 	var names []string
 	for _, a := range disks {
-		name, _ := o.encode(a)
+		name, _ := o.encode(ctx, a)
 		names = append(names, name)
 	}
 	return o.Repository.Remove(ctx, names...)

@@ -17,7 +17,7 @@ func (o Of) Forget(ctx context.Context) error {
 	if err := o.forgetAudit(ctx); err != nil {
 		return err
 	}
-	err := o.Repository.Remove(ctx, o.File(string(Intact)), o.File(endsExt))
+	err := o.Repository.Remove(ctx, o.File(ctx, string(Intact)), o.File(ctx, endsExt))
 	if err != nil || last.Tried.IsZero() {
 		return err
 	}
@@ -33,15 +33,14 @@ func EmptiedOn(now, earlier diskspace.Mount) Healing {
 // NoteEmptied is Forget, and makes check warn until the audit ends that. h is from EmptiedOn. The healings end, since
 // the copy may be on another disk.
 func (o Of) NoteEmptied(ctx context.Context, h Healing) error {
-	now, err := clock.Now()
-	if err = cmp.Or(err, o.Forget(ctx)); err != nil {
+	if err := o.Forget(ctx); err != nil {
 		return err
 	}
 
 	known, _ := o.Emptied(ctx)
-	h.At = now.UTC()
+	h.At = clock.Now(ctx).UTC()
 	h.MissingMount = cmp.Or(h.MissingMount, known.MissingMount)
-	losses := slices.DeleteFunc(o.Healings(ctx, now), func(was Healing) bool { return was.Lost == "" || h.IsNewDisk })
+	losses := slices.DeleteFunc(o.Healings(ctx, h.At), func(was Healing) bool { return was.Lost == "" || h.IsNewDisk })
 	return o.writeHealings(ctx, append(losses, h))
 }
 
@@ -100,7 +99,7 @@ func (o Of) EndHealings(ctx context.Context, hasEnded func(Healing) bool) error 
 
 func (o Of) writeHealings(ctx context.Context, all []Healing) error {
 	if len(all) == 0 {
-		return o.Repository.Remove(ctx, o.File(healedExt))
+		return o.Repository.Remove(ctx, o.File(ctx, healedExt))
 	}
 	return o.write(ctx, healedExt, all)
 }

@@ -47,13 +47,13 @@ func (e End) alters(was End) bool {
 // Ends returns those that SaveEnds has recorded.
 func (o Of) Ends(ctx context.Context) Ends {
 	known := Ends{}
-	_ = Load(ctx, o.Repository, o.File(endsExt), &known)
+	_ = Load(ctx, o.Repository, o.File(ctx, endsExt), &known)
 	return known
 }
 
 // SaveEnds replaces them.
 func (o Of) SaveEnds(ctx context.Context, ends Ends) error {
-	return Save(ctx, o.Repository, o.File(endsExt), ends)
+	return Save(ctx, o.Repository, o.File(ctx, endsExt), ends)
 }
 
 // IsAltered reports whether an entry has changed since this host saw it.

@@ -30,7 +30,7 @@ func (o Of) Expired(ctx context.Context) (entries []history.Range) {
 func (o Of) NoteExpired(ctx context.Context, entries []history.Range, others []placement.Chain) error {
 	var outdated []string
 	for _, r := range slices.Concat(entries, o.Expired(ctx)) {
-		name, content := o.encode(expiry(r))
+		name, content := o.encode(ctx, expiry(r))
 		if !slices.ContainsFunc(others, func(c placement.Chain) bool { return r.Has(c.Last) }) {
 			outdated = append(outdated, name)
 		} else if err := o.Repository.Create(ctx, name, content); err != nil {

@@ -27,7 +27,7 @@ func ForgetFollowed(ctx context.Context, data, current string) {
 	of := OfFollowed(data, current)
 	files, _ := dirlimit.ListIfAny(ctx, of.Repository, Dir)
 	for _, f := range files {
-		if name := Dir + "/" + f.Name(); current == "" || !strings.HasPrefix(name, of.File("")) {
+		if name := Dir + "/" + f.Name(); current == "" || !strings.HasPrefix(name, of.File(ctx, "")) {
 			_ = of.Repository.Remove(ctx, name)
 		}
 	}

@@ -43,7 +43,7 @@ func (o Of) RetryGap(ctx context.Context) error {
 	if !gap.Exists() {
 		return nil
 	}
-	gap.Retry, _ = clock.Now() // the command has failed without it
+	gap.Retry = clock.Now(ctx)
 	return o.SetGap(ctx, gap)
 }
 
@@ -66,7 +66,7 @@ func (o Of) trySetGap(ctx context.Context, gap Gap) error {
 // emptied repository has lost the record of its first chain, and so is owed all that its policy retains. Without a
 // policy it is owed none, since a target may have far more than it ever had.
 func (o Of) OwedFrom(ctx context.Context, hasPolicy bool) history.Name {
-	now, _ := clock.Now() // the command has failed without it
+	now := clock.Now(ctx)
 	from := []history.Name{o.Read(ctx, Present).Gap.From}
 	for _, h := range o.Healings(ctx, now) {
 		from = append(from, h.LostReach.Chain)

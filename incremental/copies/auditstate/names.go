@@ -28,14 +28,14 @@ func (o Of) ID() string {
 
 // File returns the name in the repository of a file about the copy. Hosts that share it have different ones, since an
 // address may lead them to different disks. Only the healings are common: no other name may hide their warning.
-func (o Of) File(ext string) string {
+func (o Of) File(ctx context.Context, ext string) string {
 	switch {
 	case o.dir != "":
 		return o.dir + "/" + ext
 	case ext == healedExt:
 		return Dir + "/" + o.ID() + "." + ext
 	}
-	host, _ := nodename.Get() // without a name no backup runs
+	host, _ := nodename.Get(ctx) // without a name no backup runs
 	return Dir + "/" + prefixOf(host) + hashOf(o.Copy) + "." + ext
 }
 
@@ -78,7 +78,7 @@ func Adopt(ctx context.Context, repo backend.Dir, former, host string) error {
 // Remove removes all records of a target, also those of its disks that are away. A lock that is held stays. The record
 // of the last audit goes first, so that the chains which a crash leaves do not pass for all of them.
 func (o Of) Remove(ctx context.Context) error {
-	if err := o.Repository.Remove(ctx, o.File(string(Present))); err != nil {
+	if err := o.Repository.Remove(ctx, o.File(ctx, string(Present))); err != nil {
 		return err
 	}
 	files, err := dirlimit.ListIfAny(ctx, o.Repository, Dir)
@@ -86,10 +86,10 @@ func (o Of) Remove(ctx context.Context) error {
 		return err
 	}
 
-	names := []string{o.File(healedExt)}
+	names := []string{o.File(ctx, healedExt)}
 	for _, f := range files {
 		name := Dir + "/" + f.Name()
-		if strings.HasPrefix(name, o.File("")) && !backend.IsLocked(o.Repository.Path(name)) {
+		if strings.HasPrefix(name, o.File(ctx, "")) && !backend.IsLocked(o.Repository.Path(name)) {
 			names = append(names, name)
 		}
 	}

@@ -37,9 +37,9 @@ const (
 )
 
 // encode returns the file of a Reach, an Away or an expiry.
-func (o Of) encode(r any) (name string, content []byte) {
+func (o Of) encode(ctx context.Context, r any) (name string, content []byte) {
 	content, _ = json.Marshal(r) // it has only numbers and strings
-	return o.File(fmt.Sprintf("%s%.16x", reachExt, sha256.Sum256(content))), content
+	return o.File(ctx, fmt.Sprintf("%s%.16x", reachExt, sha256.Sum256(content))), content
 }
 
 // Reaches returns the known ones, the oldest first. It removes those that are damaged, so that they are noted again.
@@ -57,7 +57,7 @@ type reachFiles struct {
 
 func (o Of) readReaches(ctx context.Context) (found reachFiles, _ error) {
 	files, err := dirlimit.ListIfAny(ctx, o.Repository, Dir)
-	prefix := o.File(reachExt)
+	prefix := o.File(ctx, reachExt)
 	for _, f := range files {
 		name := Dir + "/" + f.Name()
 		if !strings.HasPrefix(name, prefix) || strings.HasSuffix(name, durable.TempSuffix) {
@@ -70,9 +70,9 @@ func (o Of) readReaches(ctx context.Context) (found reachFiles, _ error) {
 		for _, form := range []any{&r, &a, &e} {
 			_ = json.Unmarshal(b, form) // the name shows damage
 		}
-		asExpiry, _ := o.encode(e)
-		asReach, _ := o.encode(r)
-		asAway, _ := o.encode(a)
+		asExpiry, _ := o.encode(ctx, e)
+		asReach, _ := o.encode(ctx, r)
+		asAway, _ := o.encode(ctx, a)
 		switch {
 		case name == asReach:
 			found.reaches = append(found.reaches, r)
@@ -98,7 +98,7 @@ func (o Of) readReaches(ctx context.Context) (found reachFiles, _ error) {
 func (o Of) ReplaceReaches(ctx context.Context, was, now []Reach) error {
 	for _, r := range now {
 		if !slices.Contains(was, r) {
-			name, content := o.encode(r)
+			name, content := o.encode(ctx, r)
 			if err := o.Repository.Create(ctx, name, content); err != nil {
 				return err
 			}
@@ -108,7 +108,7 @@ func (o Of) ReplaceReaches(ctx context.Context, was, now []Reach) error {
 	var outdated []string
 	for _, r := range was {
 		if !slices.Contains(now, r) {
-			name, _ := o.encode(r)
+			name, _ := o.encode(ctx, r)
 			outdated = append(outdated, name)
 		}
 	}

@@ -19,7 +19,7 @@ func TestAReachThatCannotBeReadIsNotForgotten(t *testing.T) {
 	of := Of{Repository: backend.Dir(dir), Copy: dir}
 	require.NoError(t, errors.Join(os.Chmod(dir, 0o777), os.Chmod(filepath.Dir(dir), 0o755),
 		of.ReplaceReaches(t.Context(), nil, []Reach{r})))
-	name, _ := of.encode(r)
+	name, _ := of.encode(t.Context(), r)
 	record := of.Repository.Path(name)
 	require.NoError(t, errors.Join(os.Chmod(record, 0), os.Chmod(filepath.Dir(record), 0o777)))
 	if os.Getuid() == 0 {

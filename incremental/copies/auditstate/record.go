@@ -137,18 +137,18 @@ func OfStandby(data string) Of {
 
 // Lock keeps other runs of this host from the same work on the copy.
 func (o Of) Lock(ctx context.Context, work string) (*backend.Lock, error) {
-	name := o.File(work + ".lock")
+	name := o.File(ctx, work+".lock")
 	if err := o.Repository.MakeDir(ctx, path.Dir(name)); err != nil {
 		return nil, err
 	}
-	return backend.LockFile(o.Repository.Path(name), "the audit of "+o.Copy)
+	return backend.LockFile(ctx, o.Repository.Path(name), "the audit of "+o.Copy)
 }
 
 // Read returns a record, the zero value if there is none. One that was written while the clock was ahead proves
 // nothing: nobody knows when that was.
 func (o Of) Read(ctx context.Context, d Depth) Record {
 	r := read[Record](ctx, o, string(d))
-	now, _ := clock.Now()
+	now := clock.Now(ctx)
 	if repository.IsAhead(r.UsedSince, now) {
 		r.UsedSince = time.Time{}
 	}
@@ -168,7 +168,7 @@ func (o Of) Write(ctx context.Context, d Depth, r Record) error {
 // NoteNew sets Record.UsedSince for a copy that has no record yet, and reports whether it has done so. It never
 // replaces a record, so it needs no lock. After a failure, the copy counts as old.
 func (o Of) NoteNew(ctx context.Context, since time.Time) bool {
-	name := o.File(string(Present))
+	name := o.File(ctx, string(Present))
 	if _, err := os.Lstat(o.Repository.Path(name)); !errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
@@ -180,7 +180,7 @@ func (o Of) NoteNew(ctx context.Context, since time.Time) bool {
 // overdue.
 func (o Of) forgetAudit(ctx context.Context) error {
 	last := o.Read(ctx, Present)
-	err := o.Repository.Remove(ctx, o.File(string(Present))) // this works on a full disk
+	err := o.Repository.Remove(ctx, o.File(ctx, string(Present))) // this works on a full disk
 	if err == nil && last.Copy != "" {
 		_ = o.Write(ctx, Present, Record{UsedSince: last.UsedSince, Forgotten: cmp.Or(last.Since, last.Forgotten)})
 	}
@@ -192,7 +192,7 @@ func (o Of) forgetAudit(ctx context.Context) error {
 func (o Of) Renew(ctx context.Context) {
 	files, _ := dirlimit.ListIfAny(ctx, o.Repository, Dir)
 	for _, f := range files {
-		if name := Dir + "/" + f.Name(); strings.HasPrefix(name, o.File("")) || name == o.File(healedExt) {
+		if name := Dir + "/" + f.Name(); strings.HasPrefix(name, o.File(ctx, "")) || name == o.File(ctx, healedExt) {
 			_ = unix.UtimesNanoAt(unix.AT_FDCWD, o.Repository.Path(name), nil, unix.AT_SYMLINK_NOFOLLOW)
 		}
 	}
@@ -224,7 +224,8 @@ func (o Of) AddHealing(ctx context.Context, h Healing, since time.Time) (isNew b
 
 func read[T any](ctx context.Context, o Of, ext string) (none T) {
 	var v T
-	if b, err := backend.ReadSmall(ctx, o.Repository, o.File(ext), 1<<20); err != nil || json.Unmarshal(b, &v) != nil {
+	if b, err := backend.ReadSmall(ctx, o.Repository, o.File(ctx, ext), 1<<20); err != nil ||
+		json.Unmarshal(b, &v) != nil {
 		return none
 	}
 	return v
@@ -235,5 +236,5 @@ func (o Of) write(ctx context.Context, ext string, v any) error {
 	if err != nil {
 		return err
 	}
-	return backend.WriteFile(ctx, o.Repository, o.File(ext), append(b, '\n'))
+	return backend.WriteFile(ctx, o.Repository, o.File(ctx, ext), append(b, '\n'))
 }

@@ -21,7 +21,7 @@ var releasedAt = time.Date(2027, 1, 4, 13, 0, 0, 0, time.UTC)
 func withReleased(t *testing.T, ext, content string) Of {
 	o := Of{Repository: backend.Dir(t.TempDir()), Copy: "/srv/target"}
 	require.NoError(t, os.Mkdir(o.Repository.Path(Dir), 0o755))
-	require.NoError(t, os.WriteFile(o.Repository.Path(o.File(ext)), []byte(content), 0o644))
+	require.NoError(t, os.WriteFile(o.Repository.Path(o.File(t.Context(), ext)), []byte(content), 0o644))
 	return o
 }
 

@@ -47,10 +47,10 @@ type usedBy struct {
 	Inode uint64 `json:"inode"`
 }
 
-func (u Used) by() usedBy {
+func (u Used) by(ctx context.Context) usedBy {
 	var data unix.Stat_t
 	_ = unix.Stat(u.Data, &data) // during a pack the host must do
-	host, _ := nodename.Get()    // without a name no backup runs
+	host, _ := nodename.Get(ctx) // without a name no backup runs
 	return usedBy{host, data.Ino}
 }
 
@@ -65,16 +65,16 @@ func add(hashes *[]string, where string) (isNew bool) {
 
 // NoteRepository records a backup into a repository. A state directory may go with its container, so the repository
 // is marked unless the record is beside Data.fs.
-func (u Used) NoteRepository(repo backend.Dir) {
+func (u Used) NoteRepository(ctx context.Context, repo backend.Dir) {
 	mount := diskspace.MountOf(repo.String())
-	_ = OfOwn(repo).NoteMounted(context.Background(), mount) // else the next backup does
-	isNoted := u.change(repo, func(all *usedCopies, unread error) bool {
-		isNewLog := !u.isBesideData() && all.noteLog(context.Background(), repo)
+	_ = OfOwn(repo).NoteMounted(ctx, mount) // else the next backup does
+	isNoted := u.change(ctx, repo, func(all *usedCopies, unread error) bool {
+		isNewLog := !u.isBesideData() && all.noteLog(ctx, repo)
 		isNewDir := u.Blobs != "" && u.Blobs != all.Blobs
 		all.Blobs = cmp.Or(u.Blobs, all.Blobs)
 		isNew := add(&all.Repositories, repo.String())
 		isMoved := all.setDisk(repo, func(d *usedDisk) { d.Mount = cmp.Or(mount, d.Mount) })
-		return isNew || isMoved || isNewLog || isNewDir || unread != nil || all.usedBy != u.by()
+		return isNew || isMoved || isNewLog || isNewDir || unread != nil || all.usedBy != u.by(ctx)
 	})
 	if !isNoted || !u.isBesideData() {
 		mark(repo)
@@ -82,8 +82,8 @@ func (u Used) NoteRepository(repo backend.Dir) {
 }
 
 // BlobDirectory returns the one that was last backed up with this Data.fs; "": not known.
-func (u Used) BlobDirectory() string {
-	all, _ := u.readFile(u.Data + usedExt)
+func (u Used) BlobDirectory(ctx context.Context) string {
+	all, _ := u.readFile(ctx, u.Data+usedExt)
 	return all.Blobs
 }
 
@@ -99,22 +99,23 @@ func (all *usedCopies) noteLog(ctx context.Context, repo backend.Dir) (isNew boo
 			return false
 		}
 	}
-	if all.Noted, _ = clock.Now(); err == nil && first.Created.After(all.Noted) { // the backup has needed the clock
+	all.Noted = clock.Now(ctx)
+	if err == nil && first.Created.After(all.Noted) {
 		all.Noted = first.Created
 	}
 	return true
 }
 
 // NoteTarget records a shipment, unless its source is itself a target.
-func (u Used) NoteTarget(o Of) {
-	u.change(o.Repository, func(all *usedCopies, _ error) bool {
+func (u Used) NoteTarget(ctx context.Context, o Of) {
+	u.change(ctx, o.Repository, func(all *usedCopies, _ error) bool {
 		return has(all.Repositories, o.Repository.String()) && add(&all.Targets, o.Copy)
 	})
 }
 
 // ForgetTarget undoes NoteTarget, so that an empty directory at that address is a new target.
-func (u Used) ForgetTarget(o Of) {
-	u.change(o.Repository, func(all *usedCopies, unread error) bool {
+func (u Used) ForgetTarget(ctx context.Context, o Of) {
+	u.change(ctx, o.Repository, func(all *usedCopies, unread error) bool {
 		wasUsed := unread == nil && has(all.Targets, o.Copy)
 		all.Targets = slices.DeleteFunc(all.Targets, func(hash string) bool { return hash == hashOf(o.Copy) })
 		return wasUsed
@@ -122,18 +123,18 @@ func (u Used) ForgetTarget(o Of) {
 }
 
 // Had reports whether the repository or one of its targets has had backups. If the record cannot be read, it may have.
-func (u Used) Had(o Of) bool {
-	return u.mayList(o) || o == OfOwn(o.Repository) && isMarked(o.Repository)
+func (u Used) Had(ctx context.Context, o Of) bool {
+	return u.mayList(ctx, o) || o == OfOwn(o.Repository) && isMarked(o.Repository)
 }
 
 // Lacks reports whether this user finds the repository in no record, though a backup has tried to make one. An audit
 // or the mark shows that: earlier releases leave neither.
-func (u Used) Lacks(repo backend.Dir, wasAudited bool) bool {
-	return (wasAudited || isMarked(repo)) && !u.mayList(OfOwn(repo))
+func (u Used) Lacks(ctx context.Context, repo backend.Dir, wasAudited bool) bool {
+	return (wasAudited || isMarked(repo)) && !u.mayList(ctx, OfOwn(repo))
 }
 
-func (u Used) mayList(o Of) bool {
-	all, err := u.read(o.Repository)
+func (u Used) mayList(ctx context.Context, o Of) bool {
+	all, err := u.read(ctx, o.Repository)
 	isOwn := o == OfOwn(o.Repository)
 	if err != nil { // a user who only ships needs no access there, and then has recorded no target
 		return !errors.Is(err, fs.ErrNotExist) && (isOwn || !errors.Is(err, fs.ErrPermission))
@@ -142,16 +143,16 @@ func (u Used) mayList(o Of) bool {
 }
 
 // NoteNewHost records that Data.fs was recovered from a target to replace a lost host, unless a record has survived.
-func (u Used) NoteNewHost(target string) {
-	u.change("", func(all *usedCopies, unread error) bool {
+func (u Used) NoteNewHost(ctx context.Context, target string) {
+	u.change(ctx, "", func(all *usedCopies, unread error) bool {
 		return errors.Is(unread, fs.ErrNotExist) && add(&all.Targets, target)
 	})
 }
 
 // IsNewHost reports whether this host replaces a lost one, by NoteNewHost or by the caller's claim, and has not backed
 // up since. That is unknown where a backup can leave no record beside Data.fs.
-func (u Used) IsNewHost(isClaimed bool) bool {
-	all, err := u.read("")
+func (u Used) IsNewHost(ctx context.Context, isClaimed bool) bool {
+	all, err := u.read(ctx, "")
 	isUnused := err == nil && len(all.Repositories) == 0 || isClaimed && errors.Is(err, fs.ErrNotExist)
 	return isUnused && u.isBesideData()
 }

@@ -24,8 +24,8 @@ type usedDisk struct {
 	Mount diskspace.Mount `json:"mount,omitzero"`
 }
 
-func (u Used) disk(repo backend.Dir) usedDisk {
-	all, _ := u.read(repo) // the zero value claims nothing
+func (u Used) disk(ctx context.Context, repo backend.Dir) usedDisk {
+	all, _ := u.read(ctx, repo) // the zero value claims nothing
 	return all.Disks[hashOf(repo.String())]
 }
 
@@ -48,15 +48,17 @@ func (all *usedCopies) setDisk(repo backend.Dir, edit func(*usedDisk)) bool {
 
 // NoteDisk records that the log of the repository was begun, copied or continued by other means than this host's
 // backups, and that next is about to follow.
-func (u Used) NoteDisk(repo backend.Dir, next history.Name) {
-	u.change(repo, func(all *usedCopies, unread error) bool {
+func (u Used) NoteDisk(ctx context.Context, repo backend.Dir, next history.Name) {
+	u.change(ctx, repo, func(all *usedCopies, unread error) bool {
 		isKnown := unread == nil && has(all.Repositories, repo.String()) // else no earlier disk is known
 		return isKnown && all.setDisk(repo, func(d *usedDisk) { d.First = next })
 	})
 }
 
 // FirstOfLastDisk returns the entry of NoteDisk, or zero. A repository that ends before it has been away.
-func (u Used) FirstOfLastDisk(repo backend.Dir) history.Name { return u.disk(repo).First }
+func (u Used) FirstOfLastDisk(ctx context.Context, repo backend.Dir) history.Name {
+	return u.disk(ctx, repo).First
+}
 
 // Away returns the refusal of a target that is ahead only because the repository has been away, and otherwise nil.
 // The next backup continues the target's log. v is the verdict on a shipment, and head the repository's last entry.
@@ -65,7 +67,7 @@ func (u Used) Away(ctx context.Context, v history.Verdict, repo backend.Dir, hea
 	if v.Rule != history.WentBack {
 		return nil
 	}
-	first := u.FirstOfLastDisk(repo)
+	first := u.FirstOfLastDisk(ctx, repo)
 	if head.Epoch != first.Epoch || head.Compare(first) >= 0 || hints.Own(ctx, repo).Log.Head.Compare(first) >= 0 {
 		return nil
 	}
@@ -80,17 +82,17 @@ func (u Used) Away(ctx context.Context, v history.Verdict, repo backend.Dir, hea
 
 // NoteEmptied is Of.NoteEmptied for the repository.
 func (u Used) NoteEmptied(ctx context.Context, repo backend.Dir) error {
-	return OfOwn(repo).NoteEmptied(ctx, u.emptied(repo))
+	return OfOwn(repo).NoteEmptied(ctx, u.emptied(ctx, repo))
 }
 
 // NoteIfUnmounted is NoteEmptied for a repository that has a log, if that is on the disk below its mount point.
 func (u Used) NoteIfUnmounted(ctx context.Context, repo backend.Dir) error {
-	if h := u.emptied(repo); h.MissingMount != "" {
+	if h := u.emptied(ctx, repo); h.MissingMount != "" {
 		return OfOwn(repo).NoteEmptied(ctx, h)
 	}
 	return nil
 }
 
-func (u Used) emptied(repo backend.Dir) Healing {
-	return EmptiedOn(diskspace.MountOf(repo.String()), u.disk(repo).Mount)
+func (u Used) emptied(ctx context.Context, repo backend.Dir) Healing {
+	return EmptiedOn(diskspace.MountOf(repo.String()), u.disk(ctx, repo).Mount)
 }

@@ -36,17 +36,17 @@ func withoutRoot(t *testing.T) {
 func TestShipmentsAtTheSameTimeAreAllRecorded(t *testing.T) {
 	u := newUsed(t)
 	target := func(i int) Of { return Of{Repository: "/repo", Copy: fmt.Sprint("/target", i)} }
-	u.NoteRepository("/repo")
+	u.NoteRepository(t.Context(), "/repo")
 	var wg sync.WaitGroup
 	for i := range 8 {
-		wg.Go(func() { u.NoteTarget(target(i)) })
+		wg.Go(func() { u.NoteTarget(t.Context(), target(i)) })
 	}
 	wg.Wait()
-	u.NoteTarget(Of{Repository: "/target0", Copy: "/target8"})
+	u.NoteTarget(t.Context(), Of{Repository: "/target0", Copy: "/target8"})
 	for i := range 9 {
-		require.Equal(t, i < 8, u.Had(target(i)), i)
+		require.Equal(t, i < 8, u.Had(t.Context(), target(i)), i)
 	}
-	require.False(t, u.Had(OfOwn("/other")))
+	require.False(t, u.Had(t.Context(), OfOwn("/other")))
 }
 
 func TestADamagedRecordDeniesNothingAndIsWrittenAgain(t *testing.T) {
@@ -54,23 +54,23 @@ func TestADamagedRecordDeniesNothingAndIsWrittenAgain(t *testing.T) {
 	for _, ext := range []string{usedExt, usedExt + durable.TempSuffix} {
 		require.NoError(t, os.WriteFile(u.Data+ext, []byte(`{"repos`), 0o600))
 	}
-	u.NoteNewHost("/target")
-	require.True(t, u.Had(OfOwn("/other")))
-	require.False(t, u.IsNewHost(true))
-	u.NoteRepository("/repo")
-	require.True(t, u.Had(OfOwn("/repo")))
-	require.False(t, u.Had(OfOwn("/other")))
+	u.NoteNewHost(t.Context(), "/target")
+	require.True(t, u.Had(t.Context(), OfOwn("/other")))
+	require.False(t, u.IsNewHost(t.Context(), true))
+	u.NoteRepository(t.Context(), "/repo")
+	require.True(t, u.Had(t.Context(), OfOwn("/repo")))
+	require.False(t, u.Had(t.Context(), OfOwn("/other")))
 	require.NoFileExists(t, u.Data+usedExt+durable.TempSuffix)
 }
 
 func TestAHostIsNotNewWhereABackupCanLeaveNoRecord(t *testing.T) {
 	u := newUsed(t)
-	require.True(t, u.IsNewHost(true))
-	require.False(t, u.IsNewHost(false))
+	require.True(t, u.IsNewHost(t.Context(), true))
+	require.False(t, u.IsNewHost(t.Context(), false))
 	require.NoError(t, os.Chmod(filepath.Dir(u.Data), 0o555))
 	t.Cleanup(func() { require.NoError(t, os.Chmod(filepath.Dir(u.Data), 0o755)) })
 	withoutRoot(t)
-	require.False(t, u.IsNewHost(true))
+	require.False(t, u.IsNewHost(t.Context(), true))
 }
 
 func TestAnotherUserGetsNoWarning(t *testing.T) {
@@ -78,9 +78,9 @@ func TestAnotherUserGetsNoWarning(t *testing.T) {
 	require.NoError(t, os.Chmod(filepath.Dir(u.Data), 0o777))
 	withoutRoot(t)
 	defer durable.OnForeign(func(_ string, err error) { t.Error(err) })()
-	u.NoteRepository("/repo")
+	u.NoteRepository(t.Context(), "/repo")
 	require.NoError(t, os.Chmod(u.Data+usedExt, 0))
-	require.False(t, u.Had(Of{Repository: "/repo", Copy: "/new"}))
+	require.False(t, u.Had(t.Context(), Of{Repository: "/repo", Copy: "/new"}))
 }
 
 func TestTheRecordKeepsTheNewestCopies(t *testing.T) {
@@ -95,18 +95,18 @@ func TestTheRecordKeepsTheNewestCopies(t *testing.T) {
 func TestTheRecordsOfTwoUsersAddUp(t *testing.T) {
 	u, state := newUsed(t), os.Getenv("XDG_STATE_HOME")
 	target := Of{Repository: "/repo", Copy: "/target"}
-	u.NoteRepository("/repo")
+	u.NoteRepository(t.Context(), "/repo")
 	before, err := os.ReadFile(u.Data + usedExt)
 	require.NoError(t, errors.Join(err, os.Mkdir(state, 0o700), os.Chmod(state, 0o777),
 		os.Chmod(u.Data+usedExt, 0o666), os.Chmod(filepath.Dir(u.Data), 0o555)))
 	t.Cleanup(func() { require.NoError(t, os.Chmod(filepath.Dir(u.Data), 0o755)) })
 	withoutRoot(t)
-	u.NoteTarget(target)
+	u.NoteTarget(t.Context(), target)
 	later := strings.Replace(string(before), "]", `],"targets":["`+hashOf("/later")+`"]`, 1)
 	require.NoError(t, os.WriteFile(u.Data+usedExt, []byte(later), 0o600))
-	require.True(t, u.Had(target))
-	require.True(t, u.Had(Of{Repository: "/repo", Copy: "/later"}))
-	require.True(t, u.Lacks("/other", true))
+	require.True(t, u.Had(t.Context(), target))
+	require.True(t, u.Had(t.Context(), Of{Repository: "/repo", Copy: "/later"}))
+	require.True(t, u.Lacks(t.Context(), "/other", true))
 }
 
 func TestAPartialWriteInTheStateDirectoryLosesNoCopy(t *testing.T) {
@@ -115,13 +115,13 @@ func TestAPartialWriteInTheStateDirectoryLosesNoCopy(t *testing.T) {
 		os.Chmod(filepath.Dir(u.Data), 0o555)))
 	t.Cleanup(func() { require.NoError(t, os.Chmod(filepath.Dir(u.Data), 0o755)) })
 	withoutRoot(t)
-	u.NoteRepository("/repo")
+	u.NoteRepository(t.Context(), "/repo")
 	target, partial := Of{Repository: "/repo", Copy: "/target"}, u.file("/repo")+durable.TempSuffix
 	require.NoError(t, os.WriteFile(partial, []byte(`{"repos`), 0o600))
-	require.True(t, u.Had(OfOwn("/repo")))
-	require.False(t, u.Had(target))
-	u.NoteTarget(target)
-	require.True(t, u.Had(OfOwn("/repo")))
-	require.True(t, u.Had(target))
+	require.True(t, u.Had(t.Context(), OfOwn("/repo")))
+	require.False(t, u.Had(t.Context(), target))
+	u.NoteTarget(t.Context(), target)
+	require.True(t, u.Had(t.Context(), OfOwn("/repo")))
+	require.True(t, u.Had(t.Context(), target))
 	require.NoFileExists(t, partial)
 }

@@ -25,7 +25,7 @@ const (
 )
 
 func TestAReleasedRecordInTheStateDirectoryIsRead(t *testing.T) {
-	t.Setenv(nodename.Variable, "bms1")
+	ctx := nodename.With(t.Context(), "bms1")
 	u := newUsed(t)
 	state := os.Getenv("XDG_STATE_HOME")
 	record := filepath.Join(state, releasedRecordName)
@@ -36,11 +36,11 @@ func TestAReleasedRecordInTheStateDirectoryIsRead(t *testing.T) {
 	t.Cleanup(func() { require.NoError(t, os.Chmod(filepath.Dir(u.Data), 0o755)) })
 	withoutRoot(t)
 
-	require.True(t, u.Had(OfOwn("/srv/repo")))
-	require.True(t, u.Had(Of{Repository: "/srv/repo", Copy: "/srv/target"}))
-	require.False(t, u.Had(Of{Repository: "/srv/repo", Copy: "/srv/new"}), "an unreadable record has every copy")
+	require.True(t, u.Had(ctx, OfOwn("/srv/repo")))
+	require.True(t, u.Had(ctx, Of{Repository: "/srv/repo", Copy: "/srv/target"}))
+	require.False(t, u.Had(ctx, Of{Repository: "/srv/repo", Copy: "/srv/new"}), "an unreadable record has every copy")
 
-	all, err := u.read("/srv/repo")
+	all, err := u.read(ctx, "/srv/repo")
 	require.NoError(t, err)
 	require.Equal(t, 2027, all.Noted.Year())
 }
@@ -48,12 +48,12 @@ func TestAReleasedRecordInTheStateDirectoryIsRead(t *testing.T) {
 func TestAReleasedMarkOfARepositoryIsRead(t *testing.T) {
 	u := newUsed(t)
 	repo := backend.Dir(t.TempDir())
-	require.False(t, u.Had(OfOwn(repo)))
+	require.False(t, u.Had(t.Context(), OfOwn(repo)))
 
 	err := unix.Setxattr(repo.String(), releasedAttribute, []byte("1"), 0)
 	if errors.Is(err, unix.ENOTSUP) {
 		t.Skip("the temporary directory has no extended attributes")
 	}
 	require.NoError(t, err)
-	require.True(t, u.Had(OfOwn(repo)))
+	require.True(t, u.Had(t.Context(), OfOwn(repo)))
 }

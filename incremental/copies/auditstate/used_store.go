@@ -1,6 +1,7 @@
 package auditstate
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -58,13 +59,13 @@ func (u Used) file(repo backend.Dir) string {
 func (u Used) CanRecord(repo backend.Dir) bool { return u.file(repo) != "" }
 
 // read returns this user's record, with the copies that another user has recorded beside Data.fs.
-func (u Used) read(repo backend.Dir) (usedCopies, error) {
-	beside, unread := u.readFile(u.Data + usedExt)
+func (u Used) read(ctx context.Context, repo backend.Dir) (usedCopies, error) {
+	beside, unread := u.readFile(ctx, u.Data+usedExt)
 	file := u.file(repo)
 	if file == "" || file == u.Data+usedExt {
 		return beside, unread
 	}
-	all, err := u.readFile(file)
+	all, err := u.readFile(ctx, file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return beside, unread
 	}
@@ -76,12 +77,12 @@ func (u Used) read(repo backend.Dir) (usedCopies, error) {
 }
 
 // readFile ignores the record of another host, whose paths name other disks.
-func (u Used) readFile(file string) (all usedCopies, _ error) {
+func (u Used) readFile(ctx context.Context, file string) (all usedCopies, _ error) {
 	b, err := durable.ReadFile(file, 1<<20)
 	if err == nil {
 		err = json.Unmarshal(b, &all)
 	}
-	if by := u.by(); err == nil && all.Host != by.Host && all.Inode != by.Inode {
+	if by := u.by(ctx); err == nil && all.Host != by.Host && all.Inode != by.Inode {
 		return usedCopies{}, fs.ErrNotExist
 	}
 	return all, err
@@ -89,14 +90,14 @@ func (u Used) readFile(file string) (all usedCopies, _ error) {
 
 // change replaces the record if edit returns true, and reports whether it is current. That must fail no backup;
 // Lacks shows a failure.
-func (u Used) change(repo backend.Dir, edit func(all *usedCopies, unread error) bool) bool {
+func (u Used) change(ctx context.Context, repo backend.Dir, edit func(all *usedCopies, unread error) bool) bool {
 	usedMu.Lock()
 	defer usedMu.Unlock()
-	all, err := u.read(repo)
+	all, err := u.read(ctx, repo)
 	if !edit(&all, err) {
 		return true
 	}
-	all.usedBy = u.by()
+	all.usedBy = u.by(ctx)
 	b, _ := json.Marshal(all) // it has only plain values
 	file := u.file(repo)
 	return file != "" && os.MkdirAll(filepath.Dir(file), 0o700) == nil &&

@@ -98,11 +98,11 @@ func Run(ctx context.Context, o Options) (res Result, _ error) {
 		return res, ctx.Err()
 	}
 
-	id, err := senderID(o)
+	id, err := senderID(ctx, o)
 	if err != nil {
 		return res, err
 	}
-	lock, err := backend.LockFile(o.Repository.Path("zodbrepl.ship-"+id+".lock"), "target "+o.Target.String())
+	lock, err := backend.LockFile(ctx, o.Repository.Path("zodbrepl.ship-"+id+".lock"), "target "+o.Target.String())
 	if err != nil {
 		return res, err
 	}

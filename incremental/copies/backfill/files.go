@@ -23,8 +23,8 @@ const filesAtOnce = 8
 
 // senderID returns the part of a temporary name that stands for this host, repository and target. It differs from that
 // of the shipments, which run meanwhile and remove their own temporary files.
-func senderID(o Options) (string, error) {
-	host, err := nodename.Get()
+func senderID(ctx context.Context, o Options) (string, error) {
+	host, err := nodename.Get(ctx)
 	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendln(nil, host, o.Repository, o.Target))), err
 }
 

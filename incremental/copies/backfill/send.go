@@ -68,7 +68,7 @@ func (s *sender) send(ctx context.Context, c *chain) error {
 		return err
 	}
 	for _, d := range c.donors {
-		defer repository.NewLease(d.place, c.full).Release()
+		defer repository.NewLease(ctx, d.place, c.full).Release()
 	}
 
 	had, items, gap := s.itemsOf(ctx, c)

@@ -15,12 +15,10 @@ import (
 
 // Note is advice about a copy that is no problem of check.
 type Note struct {
-	Kind       string `json:"note_kind"`
-	Repository string `json:"repository"`
-	Message    string `json:"message"`
-	Remedy     string `json:"remedy"`
-
-	Step fault.Step `json:"-"` // Remedy with its commands
+	Kind       string     `json:"note_kind"`
+	Repository string     `json:"repository"`
+	Message    string     `json:"message"`
+	Remedy     fault.Step `json:"remedy"`
 }
 
 // The kinds of notes.
@@ -30,7 +28,7 @@ const (
 )
 
 func newNote(kind string, about backend.Source, message string, step fault.Step) Note {
-	return Note{Kind: kind, Repository: about.String(), Message: message, Remedy: step.String(), Step: step}
+	return Note{Kind: kind, Repository: about.String(), Message: message, Remedy: step}
 }
 
 // Copy is a repository or a target whose inventory is known.

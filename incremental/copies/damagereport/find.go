@@ -49,7 +49,7 @@ func (s Site) Find(ctx context.Context) ([]finding.Finding, error) {
 		master = finding.Master{Epoch: s.Newest.Epoch, Data: s.Newest.Path}
 	}
 	all, err := recorded(ctx, s.Repository, master, s.Tidy)
-	for _, data := range s.files(all) {
+	for _, data := range s.files(ctx, all) {
 		record := finding.Open(ctx, data, nil)
 		all, err = append(all, record.All()...), cmp.Or(err, record.Err())
 	}
@@ -67,12 +67,12 @@ func recorded(ctx context.Context, repo backend.Source, master finding.Master,
 		record.Include(hints.Findings(ctx, dir)...)
 	}
 	all := slices.DeleteFunc(record.All(), func(f finding.Finding) bool { return !isInherited(f.Kind) })
-	for _, f := range forwardedUpTo(record, master.Epoch-1) {
+	for _, f := range forwardedUpTo(ctx, record, master.Epoch-1) {
 		if !slices.Contains(all, f) {
 			all = append(all, f)
 		}
 	}
-	record.For(master)
+	record.For(ctx, master)
 	reported, err := readReports(ctx, repo, tidy)
 	all = slices.Concat(all, record.All(), reported)
 	drill, _, unread := repository.ReadDrills(ctx, repo)
@@ -84,7 +84,7 @@ func recorded(ctx context.Context, repo backend.Source, master finding.Master,
 }
 
 // files returns the copies of Data.fs that may be on this host.
-func (s Site) files(recorded []finding.Finding) []string {
+func (s Site) files(ctx context.Context, recorded []finding.Finding) []string {
 	paths := []string{s.Data}
 	add := func(path string, isOwn bool) {
 		// Host names change, so a path of another node counts too, if this account finds a file there.
@@ -96,7 +96,7 @@ func (s Site) files(recorded []finding.Finding) []string {
 		}
 	}
 	if s.Newest != nil {
-		host, err := nodename.Get()
+		host, err := nodename.Get(ctx)
 		add(s.Newest.Path, err != nil || host == s.Newest.Host)
 	}
 	for _, standby := range s.Standbys {

@@ -53,7 +53,7 @@ func LastFound(found []finding.Finding) (last time.Time) {
 func Forward(ctx context.Context, target backend.Place, of finding.Master, found []finding.Finding) error {
 	summary := Summary(found)
 	record := finding.Open(ctx, "", target)
-	record.For(of)
+	record.For(ctx, of)
 	if summary != "" {
 		when := ""
 		if last := LastFound(found); !last.IsZero() {
@@ -78,8 +78,8 @@ func Forward(ctx context.Context, target backend.Place, of finding.Master, found
 type Elsewhere struct{ report }
 
 // ElsewhereOf returns the damaged copies besides a target that the results of Site.Find show.
-func ElsewhereOf(found []finding.Finding, target backend.Source, epoch int) Elsewhere {
-	r := report{Subject: "the master's repository or another target", Epoch: epoch, Renewed: today()}
+func ElsewhereOf(ctx context.Context, found []finding.Finding, target backend.Source, epoch int) Elsewhere {
+	r := report{Subject: "the master's repository or another target", Epoch: epoch, Renewed: today(ctx)}
 	r.addCopies(DamagedElsewhere, NotAbout(target, found))
 	return Elsewhere{r}
 }

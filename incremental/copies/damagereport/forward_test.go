@@ -45,7 +45,7 @@ func TestForwardedDamageStaysInTheTargetUntilItIsWithdrawn(t *testing.T) {
 func TestAReportOfDamageElsewhereEndsWithItsEpoch(t *testing.T) {
 	target := backend.Dir(t.TempDir())
 	found := []finding.Finding{{Kind: finding.DamagedRepository}}
-	require.NoError(t, ElsewhereOf(found, target, 1).Forward(t.Context(), target))
+	require.NoError(t, ElsewhereOf(t.Context(), found, target, 1).Forward(t.Context(), target))
 	for epoch, want := range map[int]kinds{1: {DamagedElsewhere}, 2: nil} {
 		newest := &history.Entry{Name: history.Name{Epoch: epoch}}
 		require.Equal(t, want, kindsIn(t, Site{Repository: target, Newest: newest}), "epoch %d", epoch)

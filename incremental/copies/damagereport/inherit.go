@@ -21,13 +21,13 @@ import (
 
 // forwardedUpTo returns the findings in a record that were forwarded in an epoch up to last. The record itself shows
 // only the newest one of each kind.
-func forwardedUpTo(record *finding.Record, last int) (all []finding.Finding) {
+func forwardedUpTo(ctx context.Context, record *finding.Record, last int) (all []finding.Finding) {
 	if !slices.ContainsFunc(record.All(), IsForwarded) {
 		return nil
 	}
 	for epoch := 1; epoch <= last; epoch++ {
 		ofEpoch := *record
-		ofEpoch.For(finding.Master{Epoch: epoch})
+		ofEpoch.For(ctx, finding.Master{Epoch: epoch})
 		for _, f := range ofEpoch.All() {
 			if IsForwarded(f) && f.Epoch == epoch {
 				all = append(all, f)
@@ -39,8 +39,8 @@ func forwardedUpTo(record *finding.Record, last int) (all []finding.Finding) {
 
 // Unclaimed returns the forwarded findings in the record of a master's own repository, which no shipment clears. Even
 // one of the master's epoch is among them: it has come with a refill from a target.
-func Unclaimed(repository *finding.Record, epoch int) []finding.Finding {
-	return forwardedUpTo(repository, epoch)
+func Unclaimed(ctx context.Context, repository *finding.Record, epoch int) []finding.Finding {
+	return forwardedUpTo(ctx, repository, epoch)
 }
 
 // PassUp adds the findings of former masters, which Collect has found in a target, to the repository. It skips those
@@ -69,14 +69,14 @@ func Drop(ctx context.Context, from backend.Place, forwarded []finding.Finding) 
 // recordOf returns the record of a copy for the master that has forwarded a finding.
 func recordOf(ctx context.Context, in backend.Place, f finding.Finding) *finding.Record {
 	record := finding.Open(ctx, "", in)
-	record.For(finding.Master{Epoch: f.Epoch})
+	record.For(ctx, finding.Master{Epoch: f.Epoch})
 	return record
 }
 
 // Inherit moves the Unclaimed findings from the repository of a master to its Data.fs. The newest increment must be of
 // that master, because a prune finds Data.fs by it.
 func Inherit(ctx context.Context, repo backend.Dir, by finding.Master) error {
-	unclaimed := Unclaimed(finding.Open(ctx, "", repo), by.Epoch)
+	unclaimed := Unclaimed(ctx, finding.Open(ctx, "", repo), by.Epoch)
 	for _, f := range unclaimed {
 		if err := finding.Open(ctx, by.Data, nil).Add(ctx, Inherited(f, by.Data)); err != nil {
 			return err

@@ -47,8 +47,8 @@ const inUseFor = 32 * day
 
 const day = 24 * time.Hour
 
-func today() time.Time {
-	now, _ := clock.Now() // the command has failed without it
+func today(ctx context.Context) time.Time {
+	now := clock.Now(ctx)
 	return now.UTC().Truncate(day)
 }
 
@@ -154,7 +154,7 @@ func readReports(ctx context.Context, src backend.Source, tidy backend.Place) (f
 			case dir == standbyDir && hasLeft(ctx, src, id):
 			case err != nil:
 				unread = errors.Join(unread, err)
-			case r.hasLapsed():
+			case r.hasLapsed(ctx):
 				r.forget(ctx, tidy, name)
 			default:
 				found = append(found, r.dated(ctx, tidy, name).findings()...)
@@ -164,7 +164,9 @@ func readReports(ctx context.Context, src backend.Source, tidy backend.Place) (f
 	return found, unread
 }
 
-func (r report) hasLapsed() bool { return !r.Renewed.IsZero() && today().Sub(r.Renewed) > inUseFor }
+func (r report) hasLapsed(ctx context.Context) bool {
+	return !r.Renewed.IsZero() && today(ctx).Sub(r.Renewed) > inUseFor
+}
 
 // forget removes a report that has lapsed. No hash covers its date, so a second read must confirm that.
 func (r report) forget(ctx context.Context, tidy backend.Place, name string) {
@@ -185,14 +187,14 @@ func (r report) dated(ctx context.Context, tidy backend.Place, name string) repo
 	if again, err := readReport(ctx, tidy, name); err != nil || !again.equals(r) {
 		return r
 	}
-	now, _ := clock.Now()
+	now := clock.Now(ctx)
 	dated := r
 	dated.Parts = []part{{Kind: r.Kind, Found: now.UTC().Truncate(time.Second)}}
 	if r.Kind == finding.DanglingReferences {
 		dated.Parts[0].Found = cmp.Or(r.Found, dated.Parts[0].Found)
 	}
 	if path.Dir(name) != standbyDir { // the status of a standby shows whether it is in use
-		dated.Renewed = today()
+		dated.Renewed = today(ctx)
 	}
 	if backend.WriteFile(ctx, tidy, name, dated.encode()) != nil {
 		return r

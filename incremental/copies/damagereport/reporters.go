@@ -89,7 +89,7 @@ func Collect(ctx context.Context, repo backend.Dir, target backend.Source, id st
 	r := summarize(subjectOf(target), found)
 	r.addCopies(damagedTarget, found)
 	r.Epoch = epoch
-	r.Renewed = today()
+	r.Renewed = today(ctx)
 	awaitsRepair := r.Kind != "" && r.Kind != finding.DanglingReferences
 	return Collected{awaitsRepair, former}, errors.Join(unread, r.store(ctx, repo, name))
 }
@@ -100,7 +100,7 @@ func nameOfTarget(id string) string { return path.Join(findingsDir, "target-"+id
 // that is down does not lapse.
 func Renew(ctx context.Context, repo backend.Dir, id string) {
 	if r, err := readReport(ctx, repo, nameOfTarget(id)); err == nil && !r.Renewed.IsZero() {
-		r.Renewed = today()
+		r.Renewed = today(ctx)
 		_ = r.store(ctx, repo, nameOfTarget(id))
 	}
 }

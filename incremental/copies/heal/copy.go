@@ -93,7 +93,7 @@ func (r *Run) keep(ctx context.Context, name string) error {
 		return nil
 	}
 	defer crashpoint.At(ctx, "file kept")
-	kept := keptName(name)
+	kept := keptName(ctx, name)
 	// Any other name must never be free: another host would take it for the end of the log, or for a dropped name.
 	_, isLarge := repository.ParseFileName(name)
 	limit := int64(maxKept)

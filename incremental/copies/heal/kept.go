@@ -27,8 +27,8 @@ const keptDay = "20060102"
 // keptNames matches the names of kept files. Those of release 1.0 have no day.
 var keptNames = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\.(?:(\d{8})-)?[a-z2-7]{8}$`) })
 
-func keptName(name string) string {
-	now, _ := clock.Now() // the command has failed without it
+func keptName(ctx context.Context, name string) string {
+	now := clock.Now(ctx)
 	return KeptDir + "/" + strings.ReplaceAll(name, "/", "_") + "." + now.UTC().Format(keptDay) + "-" +
 		strings.ToLower(rand.Text()[:8])
 }

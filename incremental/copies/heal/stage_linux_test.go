@@ -31,11 +31,11 @@ func TestABackupCanRunWhileAFileIsCopiedAndChecked(t *testing.T) {
 		require.NoError(t, backend.WriteFile(t.Context(), o.Local, name+".tmp", []byte("of a killed run")))
 		copied, checked := false, 0
 		o.Progress = func(done, size int64) {
-			require.NoError(t, repository.TryLock(o.Local))
+			require.NoError(t, repository.TryLock(t.Context(), o.Local))
 			copied = done == size
 		}
 		check := func(src backend.Source) error {
-			require.NoError(t, repository.TryLock(o.Local))
+			require.NoError(t, repository.TryLock(t.Context(), o.Local))
 			got, err := backend.ReadSmall(t.Context(), src, name, 2<<20)
 			require.NoError(t, err)
 			require.Equal(t, content, got)

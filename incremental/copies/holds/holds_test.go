@@ -116,7 +116,7 @@ func TestARecordEndsWithItsHoldsOrWithThePrunes(t *testing.T) {
 	require.NoError(t, err)
 	shown := read.Show("repo")[0]
 	require.EqualValues(t, 400, shown.Bytes)
-	require.Contains(t, shown.Remedy, "zodbrepl prune -r repo --keep-within 14d --ignore-damage")
+	require.Contains(t, shown.Remedy.String(), "zodbrepl prune -r repo --keep-within 14d --ignore-damage")
 
 	read, err = Read(t.Context(), dir, day(40))
 	require.NoError(t, err)

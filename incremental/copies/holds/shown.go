@@ -12,14 +12,12 @@ import (
 // Shown is a hold as status shows it.
 type Shown struct {
 	Cause
-	Repository string    `json:"repository"`
-	Count      int       `json:"chain_count"`
-	Bytes      int64     `json:"stored_bytes"`
-	Since      time.Time `json:"held_since"`
-	IsOverdue  bool      `json:"is_overdue"`
-	Remedy     string    `json:"remedy"`
-
-	Step fault.Step `json:"-"` // Remedy with its commands
+	Repository string     `json:"repository"`
+	Count      int        `json:"chain_count"`
+	Bytes      int64      `json:"stored_bytes"`
+	Since      time.Time  `json:"held_since"`
+	IsOverdue  bool       `json:"is_overdue"`
+	Remedy     fault.Step `json:"remedy"`
 }
 
 // Show returns the holds of the copy at an address.
@@ -27,7 +25,7 @@ func (r Record) Show(where string) (all []Shown) {
 	for _, h := range r.Holds {
 		step := h.step(r.prune(where))
 		all = append(all, Shown{Cause: h.Cause, Repository: where, Count: len(h.Chains), Bytes: h.Bytes(),
-			Since: h.Since(), IsOverdue: r.IsOverdue(h), Remedy: step.String(), Step: step})
+			Since: h.Since(), IsOverdue: r.IsOverdue(h), Remedy: step})
 	}
 	return all
 }

@@ -53,7 +53,7 @@ func noteUnknown(ctx context.Context, of auditstate.Of, found *catalog.Catalog) 
 func (s Site) forgetTarget(ctx context.Context, c *Copy) error {
 	audits := s.audits(c)
 	for _, of := range audits {
-		lock, err := backend.LockFile(s.home().Path(hints.ShipLock(of.Copy)), "target "+c.Name())
+		lock, err := backend.LockFile(ctx, s.home().Path(hints.ShipLock(of.Copy)), "target "+c.Name())
 		if errors.Is(err, fault.Busy) {
 			return fault.New(nil, "a shipment to %s is running", c.Name()).Because(err).
 				Remedy("remove the target from the configuration, restart a live backup that is not the service's, " +
@@ -83,7 +83,7 @@ func (s Site) forgetTarget(ctx context.Context, c *Copy) error {
 			return err
 		}
 		if s.Data != "" {
-			auditstate.Used{Data: s.Data}.ForgetTarget(of)
+			auditstate.Used{Data: s.Data}.ForgetTarget(ctx, of)
 		}
 	}
 	crashpoint.At(ctx, "audits removed")

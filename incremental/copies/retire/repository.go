@@ -52,7 +52,7 @@ const ownHint = auditstate.Dir + "/own"
 
 // forgetHistory removes all hints. ownHint goes last, so after a crash the log still counts as lost.
 func (s Site) forgetHistory(ctx context.Context) error {
-	lock, err := repository.Lock(s.home())
+	lock, err := repository.Lock(ctx, s.home())
 	if err != nil {
 		return err
 	}

@@ -115,10 +115,10 @@ func (s signs) last() time.Time {
 // age returns the time since the last sign. The master's clock may be slow, and this host's may be fast, so the clock
 // of the storage counts as far as it is known.
 func (s signs) age(ctx context.Context, target backend.Source) (time.Duration, error) {
-	now, err := clock.Now()
+	now := clock.Now(ctx)
 	place, isPlace := target.(backend.Place)
-	if err != nil || !isPlace || s.record.Format == 0 {
-		return now.Sub(s.last()), err
+	if !isPlace || s.record.Format == 0 {
+		return now.Sub(s.last()), nil
 	}
 	facts, err := place.Facts(ctx, fileName)
 	if err != nil {

@@ -62,7 +62,7 @@ type occasion struct {
 
 // renew writes the record unless the last one is recent and says the same. It returns the one that is the last now.
 func (k Keeper) renew(ctx context.Context, last record, o occasion) record {
-	now, _ := clock.Now() // the command has failed without it
+	now := clock.Now(ctx)
 	policy, err := k.Policy()
 	if err != nil { // an invalid configuration must not make a running master look dead
 		if last.Format == 0 {
@@ -100,7 +100,7 @@ func (k Keeper) topic() string { return "unrecorded in " + k.Name }
 
 // write completes a record and stores it, if this host is the target's master.
 func (k Keeper) write(ctx context.Context, next record, o occasion) (_ record, isWritten bool, err error) {
-	host, err := nodename.Get()
+	host, err := nodename.Get(ctx)
 	if err != nil {
 		return next, false, err
 	}

@@ -85,24 +85,25 @@ func (m *metered) Replace(ctx context.Context, name string) error {
 type testSite struct {
 	Keeper
 	t      *testing.T
+	ctx    context.Context
 	dir    backend.Dir
 	target *metered
 	policy Policy
 }
 
 func inSite(t *testing.T, test func(*testing.T, *testSite)) {
-	t.Setenv(nodename.Variable, "db1")
 	synctest.Test(t, func(t *testing.T) {
 		s := &testSite{t: t, dir: backend.Dir(t.TempDir()), policy: Policy{Prunes: true, TimeZone: "Europe/Berlin"}}
+		s.ctx = nodename.With(t.Context(), "db1")
 		s.policy.Keep.Monthly = 12
 		s.target = &metered{Place: s.dir}
 		s.Keeper = Keeper{HintLock: new(sync.Mutex),
 			Repository: backend.Dir(t.TempDir()), Name: "vault", Target: s.target,
 			Log: slog.New(slog.DiscardHandler), Policy: func() (Policy, error) { return s.policy, nil }}
-		_, err := incremental.Backup(t.Context(), incremental.BackupOptions{Repository: s.Repository,
+		_, err := incremental.Backup(s.ctx, incremental.BackupOptions{Repository: s.Repository,
 			Data: fixturetest.Copy(t, "plain.fs")})
 		require.NoError(t, err)
-		_, err = transport.Ship(t.Context(), transport.ShipOptions{Repository: s.Repository,
+		_, err = transport.Ship(s.ctx, transport.ShipOptions{Repository: s.Repository,
 			Targets: []string{string(s.dir)}})
 		require.NoError(t, err)
 		test(t, s)
@@ -111,7 +112,7 @@ func inSite(t *testing.T, test func(*testing.T, *testSite)) {
 
 // runLive keeps the record as a live backup does that ships once.
 func (s *testSite) runLive() (stop func()) {
-	ctx, cancel := context.WithCancel(s.t.Context())
+	ctx, cancel := context.WithCancel(s.ctx)
 	shipped := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() { s.Run(ctx, shipped) })
@@ -125,7 +126,7 @@ func (s *testSite) runLive() (stop func()) {
 // ask returns the report, and how long it took on the bubble's clock.
 func (s *testSite) ask() (Report, time.Duration) {
 	began := time.Now()
-	r, err := Ask(s.t.Context(), struct{ backend.Source }{s.dir}, AskOptions{Watch: true})
+	r, err := Ask(s.ctx, struct{ backend.Source }{s.dir}, AskOptions{Watch: true})
 	require.NoError(s.t, err)
 	return r, time.Since(began)
 }
@@ -142,7 +143,7 @@ func TestAnIdleLiveMasterIsAliveUntilItStops(t *testing.T) {
 		require.Equal(t, "db1", r.Host)
 
 		stop()
-		r, err := Ask(t.Context(), struct{ backend.Source }{s.dir}, AskOptions{})
+		r, err := Ask(s.ctx, struct{ backend.Source }{s.dir}, AskOptions{})
 		require.NoError(t, err)
 		require.Equal(t, Unknown, r.Master, "without watching, a recent sign proves nothing")
 		r, waited := s.ask()
@@ -157,7 +158,7 @@ func TestAnIdleLiveMasterIsAliveUntilItStops(t *testing.T) {
 
 func TestASilentMasterThatMayReturnIsNeverGone(t *testing.T) {
 	for name, write := range map[string]func(*testSite){
-		"cron":        func(s *testSite) { s.AfterShipment(s.t.Context()) },
+		"cron":        func(s *testSite) { s.AfterShipment(s.ctx) },
 		"release 1.1": func(*testSite) {},
 		"a damaged record": func(s *testSite) {
 			s.runLive()()
@@ -166,11 +167,11 @@ func TestASilentMasterThatMayReturnIsNeverGone(t *testing.T) {
 		"a rollback that takes long": func(s *testSite) {
 			s.runLive()()
 			notice := rollback.Notice{Host: "db1", Announced: time.Now(), Horizon: 1 << 62}
-			require.NoError(s.t, rollback.Announce(s.t.Context(), s.dir, "", notice))
+			require.NoError(s.t, rollback.Announce(s.ctx, s.dir, "", notice))
 		},
 		"a record of an earlier master": func(s *testSite) {
 			s.runLive()()
-			r, _, _ := read(s.t.Context(), s.dir)
+			r, _, _ := read(s.ctx, s.dir)
 			r.Host = "db0"
 			require.NoError(s.t, os.WriteFile(s.dir.Path(fileName), r.encode(), 0o600))
 		},
@@ -192,7 +193,7 @@ func TestCronEachMinuteWritesEveryFifthTimeAndIsAlive(t *testing.T) {
 		var cron sync.WaitGroup
 		cron.Go(func() {
 			for range 10 {
-				s.AfterShipment(t.Context())
+				s.AfterShipment(s.ctx)
 				time.Sleep(time.Minute)
 			}
 		})
@@ -202,9 +203,9 @@ func TestCronEachMinuteWritesEveryFifthTimeAndIsAlive(t *testing.T) {
 		cron.Wait()
 		require.Equal(t, [2]int64{2, 2}, [2]int64{s.target.reads.Load(), s.target.writes.Load()})
 
-		s.AfterShipment(t.Context())
+		s.AfterShipment(s.ctx)
 		s.policy.Keep.Monthly = 24
-		s.AfterShipment(t.Context())
+		s.AfterShipment(s.ctx)
 		r, _ = s.ask()
 		require.Equal(t, 24, r.Keep.Monthly, "a changed policy does not wait")
 	})
@@ -213,7 +214,7 @@ func TestCronEachMinuteWritesEveryFifthTimeAndIsAlive(t *testing.T) {
 func TestARecordIsNeitherForcedOnATargetNorTakenFromASuccessor(t *testing.T) {
 	inSite(t, func(t *testing.T, s *testSite) {
 		stop := s.runLive()
-		r, _, _ := read(t.Context(), s.dir)
+		r, _, _ := read(s.ctx, s.dir)
 		require.NoError(t, os.Remove(s.dir.Path(fileName)))
 		time.Sleep(Silence)
 		stop()
@@ -221,7 +222,7 @@ func TestARecordIsNeitherForcedOnATargetNorTakenFromASuccessor(t *testing.T) {
 
 		r.Epoch++
 		require.NoError(t, os.WriteFile(s.dir.Path(fileName), r.encode(), 0o600))
-		s.AfterShipment(t.Context())
+		s.AfterShipment(s.ctx)
 		require.EqualValues(t, 1, s.target.writes.Load())
 	})
 }

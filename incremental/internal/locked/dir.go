@@ -38,7 +38,7 @@ type Dir struct {
 
 // Open locks a repository, and reads the hint and the findings about it and the Data.fs at the absolute path data.
 func Open(ctx context.Context, repo backend.Dir, data string, log *slog.Logger) (*Dir, error) {
-	lock, err := repository.Lock(repo)
+	lock, err := repository.Lock(ctx, repo)
 	if err != nil {
 		return nil, err
 	}

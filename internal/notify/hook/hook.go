@@ -21,6 +21,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -28,6 +29,7 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/strictjson"
 )
@@ -137,7 +139,8 @@ func (r *Runner) run(ctx context.Context, s Spec) (output string, err error) {
 	}
 	var end tail
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", s.Command)
-	cmd.Env, cmd.Stdin = append(os.Environ(), r.environment(s, result)...), bytes.NewReader(result)
+	cmd.Env = slices.Concat(os.Environ(), nodename.Variables(ctx), r.environment(s, result))
+	cmd.Stdin = bytes.NewReader(result)
 	cmd.Stdout, cmd.Stderr = &end, &end
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	signal := func(s syscall.Signal) error { return syscall.Kill(-cmd.Process.Pid, s) }

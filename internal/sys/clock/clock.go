@@ -4,22 +4,25 @@ package clock
 import (
 	"context"
 	"fmt"
-	"os"
 	"time"
 )
 
-// Now returns the current time, or for tests the time in the environment variable ZODBREPL_NOW (RFC 3339). It
-// returns an error when the variable does not parse.
-func Now() (time.Time, error) {
-	s := os.Getenv("ZODBREPL_NOW")
-	if s == "" {
-		return time.Now(), nil
+type clockKey struct{}
+
+// With returns a context in which Now asks the given clock. nil is the clock of the system.
+func With(ctx context.Context, now func() time.Time) context.Context {
+	return context.WithValue(ctx, clockKey{}, now)
+}
+
+// Stopped returns a clock that always shows t.
+func Stopped(t time.Time) func() time.Time { return func() time.Time { return t } }
+
+// Now returns the current time by the clock of ctx. Only tests have another one than that of the system.
+func Now(ctx context.Context) time.Time {
+	if now, _ := ctx.Value(clockKey{}).(func() time.Time); now != nil {
+		return now()
 	}
-	t, err := time.Parse(time.RFC3339Nano, s)
-	if err != nil {
-		return t, fmt.Errorf("environment variable ZODBREPL_NOW: %q is not an RFC 3339 time", s)
-	}
-	return t, nil
+	return time.Now()
 }
 
 // Sleep waits for d. It returns the error of ctx when ctx ends first.

@@ -1,6 +1,7 @@
 package clock
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,29 +12,21 @@ import (
 const day = 24 * time.Hour
 
 func TestWithoutATestClockAFileAgesByTheClockThatDatedIt(t *testing.T) {
-	t.Setenv("ZODBREPL_NOW", "")
 	for _, offset := range []time.Duration{-400 * day, 0, 400 * day} {
 		server := time.Now().Add(offset)
-		require.Equal(t, time.Minute, FileAge(server.Add(-time.Minute), server))
-		require.Equal(t, server, LastChange(server, server.Add(-900*day)), "a rename counts")
+		require.Equal(t, time.Minute, FileAge(t.Context(), server.Add(-time.Minute), server))
+		require.Equal(t, server, LastChange(t.Context(), server, server.Add(-900*day)), "a rename counts")
 	}
 }
 
 func TestAFileAgesByATestClock(t *testing.T) {
 	kernel := time.Now()
-	verify := func(t *testing.T) {
-		now, err := Now()
-		require.NoError(t, err)
-		written := now.Add(-day)
-
-		require.Equal(t, day, FileAge(written, kernel))
-		require.Equal(t, written, LastChange(kernel, written))
-		require.Zero(t, FileAge(kernel, kernel), "the test has not dated this file")
+	verify := func(ctx context.Context, t *testing.T) {
+		written := Now(ctx).Add(-day)
+		require.Equal(t, day, FileAge(ctx, written, kernel))
+		require.Equal(t, written, LastChange(ctx, kernel, written))
+		require.Zero(t, FileAge(ctx, kernel, kernel), "the test has not dated this file")
 	}
-
-	t.Setenv("ZODBREPL_NOW", "")
-	synctest.Test(t, verify)
-
-	t.Setenv("ZODBREPL_NOW", "2024-03-01T10:30:00Z")
-	verify(t)
+	synctest.Test(t, func(t *testing.T) { verify(t.Context(), t) })
+	verify(With(t.Context(), Stopped(time.Date(2024, 3, 1, 10, 30, 0, 0, time.UTC))), t)
 }

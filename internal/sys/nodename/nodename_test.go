@@ -21,14 +21,13 @@ func TestAConfiguredNameReplacesTheHostName(t *testing.T) {
 	host, err := os.Hostname()
 	require.NoError(t, err)
 	for configured, want := range map[string]string{"": host, "bms2": "bms2"} {
-		t.Setenv(Variable, configured)
-		name, err := Get()
+		ctx := With(t.Context(), configured)
+		name, err := Get(ctx)
 		require.NoError(t, err)
 		require.Equal(t, want, name)
-		require.Equal(t, configured != "", IsConfigured())
+		require.Equal(t, configured != "", IsConfigured(ctx))
 	}
 
-	t.Setenv(Variable, "a/b")
-	_, err = Get()
+	_, err = Get(With(t.Context(), "a/b"))
 	require.ErrorContains(t, err, Variable)
 }

@@ -108,7 +108,7 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 	removed := map[repository.Stamp]int{}
 	if p.Prunes = next.Keep != (retention.Keep{}); p.Prunes {
 		next.Now = func() time.Time { return now }
-		planned, err := retention.Outlook(ctx, stored.Repo, stored.Stored, stored.Others, next)
+		planned, err := retention.Outlook(ctx, stored.Repo, next)
 		if err != nil {
 			problems, p.Prunes = append(problems, repository.Problem{File: "the next prune", Err: err}), false
 		}

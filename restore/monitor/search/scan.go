@@ -36,8 +36,8 @@ type scan struct {
 	found  Result          // since the last call
 }
 
-func start(name string, open func(context.Context) (Repository, error), f Form, q query) *scan {
-	ctx, cancel := context.WithCancel(context.Background()) // it outlives the call
+func start(ctx context.Context, name string, open func(context.Context) (Repository, error), f Form, q query) *scan {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // it outlives the call
 	s := &scan{name: name, form: f, query: q, cancel: cancel, upper: q.to, done: make(chan struct{}),
 		wake: make(chan struct{}, 1), idle: make(chan struct{}, 1),
 		found: Result{Begun: time.Now(), Asked: catalog.Range{From: q.from, To: q.to}}}

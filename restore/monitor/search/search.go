@@ -119,7 +119,7 @@ func (s *Searcher) Search(ctx context.Context, name string, open func(context.Co
 				return Result{}, ctx.Err()
 			}
 		}
-		s.scan = start(name, open, f, q)
+		s.scan = start(ctx, name, open, f, q)
 	}
 	return s.scan.work(ctx, cmp.Or(s.budget, usualBudget)), ctx.Err()
 }

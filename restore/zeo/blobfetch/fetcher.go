@@ -70,7 +70,7 @@ func New(ctx context.Context, c *catalog.Catalog, chain repository.Chain, o Opti
 	}
 
 	f := &Fetcher{options: o, source: c.Source(), stamp: chain.Stamp, table: newTable(file, o.Scratch),
-		lease: repository.NewLease(c.Source(), chain.Increments...), refreshing: make(chan struct{}, 1)}
+		lease: repository.NewLease(ctx, c.Source(), chain.Increments...), refreshing: make(chan struct{}, 1)}
 	f.view.Store(f.newView(c, chain))
 	if chain.Stamp != c.Newest().Stamp { // the next prune may remove it
 		f.lease.Renew(ctx)

@@ -14,7 +14,7 @@ const (
 )
 
 // rollBack starts a recovery of the configured database of bms1 to a time that moves with the clock.
-func (s *site) rollBack() *process {
+func rollBack(s *site) *process {
 	return s.start("bms1", "recover --in-place --config zodbrepl.yaml --at", "30 minutes ago")
 }
 
@@ -33,7 +33,7 @@ func makeRollback(s *site) {
 	s.watch("bms2", "share")
 
 	s.configure("limit-rate: 2K\n")
-	recovery := s.rollBack()
+	recovery := rollBack(s)
 	defer recovery.kill()
 	s.await("the backup of the rollback", func() bool { return len(s.glob("bms1/repo/log/00001-*")) == 4 })
 	recovery.kill()

@@ -15,7 +15,7 @@ func resumeRollback(s *site) {
 		Exact string `json:"exact_at"`
 	}
 	require.NoError(s.t, json.Unmarshal(s.read("bms1/repo"+rollbackNotice), &notice))
-	require.Contains(s.t, s.wait(s.rollBack(), 0).stderr.String(), "with the recovery point "+notice.Exact)
+	require.Contains(s.t, s.wait(rollBack(s), 0).stderr.String(), "with the recovery point "+notice.Exact)
 	good := s.last("good")
 	require.Equal(s.t, good.SHA256, s.files("bms1").SHA256)
 	require.NoFileExists(s.t, s.path("share"+rollbackNotice))

@@ -7,7 +7,7 @@ import (
 )
 
 // serveUntil runs the service of bms1 until it has reported an event.
-func (s *site) serveUntil(event, settings string) {
+func serveUntil(s *site, event, settings string) {
 	service := s.start("bms1", "run "+s.configure("notify: '"+notifyCommand+"'\nmin-free: 1\n"+settings))
 	defer service.kill()
 	s.await("the event "+event, func() bool { return s.contains("events", event) })
@@ -24,7 +24,7 @@ func makeService(s *site) {
 
 	s.rename("share", "away")
 	s.commit("bms1", "unshipped", small)
-	s.serveUntil("failure", "max-lag: 1s\n")
+	serveUntil(s, "failure", "max-lag: 1s\n")
 	s.rename("away", "share")
 	s.only("bms1/Data.fs.zodbrepl-service")
 }

@@ -9,7 +9,7 @@ import (
 // The service reports the end of the problem that the release has reported, and does not report that problem again.
 func resumeService(s *site) {
 	before := string(s.read("events"))
-	s.serveUntil("recovery", "")
+	serveUntil(s, "recovery", "")
 	require.NotContains(s.t, strings.TrimPrefix(string(s.read("events")), before), "failure")
 	s.requireMoments("share", s.last("unshipped"))
 }

@@ -10,7 +10,7 @@ const (
 )
 
 // configureHost writes the configuration of a host that prunes its target, and returns the option that reads it.
-func (s *site) configureHost(host, target, settings string) string {
+func configureHost(s *site, host, target, settings string) string {
 	dir := siteRoot + "/" + host
 	s.write(host+".yaml", []byte("data: "+dir+"/Data.fs\nblobs: "+dir+"/blobs\nrepository: "+dir+"/repo\n"+
 		"targets: ['"+target+"']\nprune-targets: true\ntime-zone: "+siteZone+"\n"+settings))
@@ -27,7 +27,7 @@ func (o offSite) makeSiteRecord(s *site) {
 	}
 	for range 3 {
 		s.commit("bms1", "retained", small)
-		s.run("bms1", "backup --full"+s.configureHost("bms1", o.url(s, writerKey), "keep-last: 10\n"))
+		s.run("bms1", "backup --full"+configureHost(s, "bms1", o.url(s, writerKey), "keep-last: 10\n"))
 	}
 	s.watch("bms2", o.url(s, readerKey))
 	require.FileExists(s.t, s.path(siteRecord))
@@ -36,7 +36,7 @@ func (o offSite) makeSiteRecord(s *site) {
 // backUpWithShortPolicy commits on bms2, and backs it up with a policy that retains one recovery point.
 func (o offSite) backUpWithShortPolicy(s *site) {
 	s.commit("bms2", "promoted", small)
-	s.run("bms2", "backup --full"+s.configureHost("bms2", o.url(s, writerKey), "keep-last: 1\n"))
+	s.run("bms2", "backup --full"+configureHost(s, "bms2", o.url(s, writerKey), "keep-last: 1\n"))
 }
 
 // makeInheritedPolicy continues makeSiteRecord: bms2 is the master, and has inherited the longer policy of bms1.
@@ -50,10 +50,11 @@ func makeInheritedPolicy(s *site) {
 }
 
 // writeZEOConf writes the zeo.conf of a host, and returns the options of init and its argument.
-func (s *site) writeZEOConf(host string) string {
+func writeZEOConf(s *site, host string) string {
 	dir := siteRoot + "/" + host
 	s.mkdir(host)
-	s.write(host+"/zeo.conf", []byte("<filestorage 1>\npath "+dir+"/Data.fs\nblob-dir "+dir+"/blobs\n</filestorage>\n"))
+	s.write(host+"/zeo.conf",
+		[]byte("<filestorage 1>\npath "+dir+"/Data.fs\nblob-dir "+dir+"/blobs\n</filestorage>\n"))
 	return " -r " + dir + "/repo -o " + initConfig(host) + " " + host + "/zeo.conf"
 }
 
@@ -67,7 +68,7 @@ func makeAccessKey(s *site) {
 	s.commit("bms1", "first", small)
 	plainBucket.serve(s, func() {
 		s.env = append(s.bucket.Env(), "AWS_ENDPOINT_URL="+s.bucket.Endpoint)
-		s.run("bms1", "init --encrypt --target "+plainBucket.url(s, "")+s.writeZEOConf("bms1"))
+		s.run("bms1", "init --encrypt --target "+plainBucket.url(s, "")+writeZEOConf(s, "bms1"))
 		s.run("bms1", "backup --config "+initConfig("bms1"))
 	})
 	s.only("bms1/etc/access-keys/*")

@@ -12,7 +12,7 @@ func (o offSite) resumeSiteRecord(s *site) {
 
 	// A new host gets the settings of the site.
 	s.mkdir("bms3/etc")
-	s.run("bms3", "init --standby --target "+from+s.writeZEOConf("bms3"))
+	s.run("bms3", "init --standby --target "+from+writeZEOConf(s, "bms3"))
 	config := string(s.read("bms3/etc/zodbrepl.yaml"))
 	require.Regexp(s.t, `(?m)^ *keep-last: "?10\b`, config)
 	require.Regexp(s.t, `(?m)^ *prune-targets: true\b`, config)

@@ -97,7 +97,7 @@ func (a Advisor) copiesAt(path string) []string {
 	}
 	known := a.Known().Addresses()
 	limit := timeout.Limit{Where: timeout.Path(path), After: AdviceLimit}
-	copies, _ := timeout.Get(context.Background(), limit, func() (copies []string, _ error) {
+	copies, _ := timeout.Get(a.db.Site.Background(), limit, func() (copies []string, _ error) {
 		full, err := diskspace.At(path)
 		for dir := path; err != nil && dir != filepath.Dir(dir); full, err = diskspace.At(dir) {
 			dir = filepath.Dir(dir) // the file was removed, or never created
@@ -163,7 +163,7 @@ func (a Advisor) countToKeep(where site.Address) (int, error) {
 	if a.open == nil {
 		return 0, errors.ErrUnsupported
 	}
-	ctx, cancel := clock.Within(context.Background(), ShortPatience)
+	ctx, cancel := clock.Within(a.db.Site.Background(), ShortPatience)
 	defer cancel()
 	place, err := a.open(ctx, a.db.AsSource(where))
 	if err != nil {

@@ -174,7 +174,7 @@ func (c *Command) FlagsOf(o Options) []cli.Flag {
 		return flags
 	}
 	flags = slices.Concat(flags, shared.hookFlags(c.Is),
-		[]cli.Flag{shared.StorageFlag(), shared.ConfigFlag(), shared.nodeNameFlag(), shared.TimeZoneFlag()})
+		[]cli.Flag{shared.StorageFlag(), shared.ConfigFlag(), nodeNameFlag(&shared.NodeName), shared.TimeZoneFlag()})
 	if c.Is.Has(ForEach) {
 		flags = append(flags, IntFlag(&shared.parallel, "parallel", 1,
 			"work on `N` databases of the configuration at the same time"))

@@ -32,8 +32,8 @@ func (c *Common) StorageFlag() cli.Flag {
 	return f
 }
 
-func (c *Common) nodeNameFlag() cli.Flag {
-	return TextFlag(&c.NodeName, "node-name", "",
+func nodeNameFlag(name *string) cli.Flag {
+	return TextFlag(name, "node-name", "",
 		"this node's `NAME` in the history, in place of the host name: for containers, whose host names change")
 }
 
@@ -170,7 +170,7 @@ func (v *Values) repositoryOf(s config.Storage) (string, error) {
 	if !v.command.Use.Has(site.Examines) || v.IsOn("if-missing") { // which starts a master
 		return First(s, "repository"), nil
 	}
-	repository, err := site.Of(s).Examined()
+	repository, err := v.options.Shared().readSite().Examined(site.Of(s))
 	if v.command.Is.Has(Recovers) { // the disk with the state may be the one that was lost
 		err = nil
 	}

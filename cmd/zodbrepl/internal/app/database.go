@@ -74,21 +74,6 @@ func (v *Values) setDatabase() (err error) {
 	return err
 }
 
-// readSite returns the site of the environment and the configuration. The file is read when it is needed.
-func (c *Common) readSite() site.Site {
-	file := c.AnyFile()
-	env, _ := EnvironmentDatabase()
-	s := site.Site{Environment: site.Of(env), File: file.Databases, ReadRetention: retentionReader(c.Command, file)}
-	s.Environment.Name = "" // it is in no file
-
-	_, s.TargetsError = Setting{Name: "targets"}.variable()
-	key, _ := Setting{Name: "key"}.variable() // a command that uses it has refused a wrong one
-	s.EnvironmentKey = cmp.Or(key.Values...)
-	_, minFree := Setting{Name: "min-free"}.InEnvironment()
-	s.EnvMinFree = cmp.Or(minFree...)
-	return s
-}
-
 // receiveKeys reads the keys that come through pipes, before a hook can take the input, and before a timeout runs
 // while a password manager asks for its passphrase. given are the addresses as the options had them.
 func (c *Common) receiveKeys(given []site.Address) {

@@ -33,14 +33,6 @@ func ListFlag(to *[]string, name, usage string) cli.Flag {
 	return &cli.GenericFlag{Value: (*list)(to), Name: name, Usage: usage + "; may be repeated"}
 }
 
-func isListFlag(f cli.Flag) bool {
-	generic, ok := f.(*cli.GenericFlag)
-	if ok {
-		_, ok = generic.Value.(*list)
-	}
-	return ok
-}
-
 // list is the value of an option that may be repeated. It splits nothing: see Setting.split.
 type list []string
 

@@ -20,13 +20,6 @@ func TimeFlag(to *time.Duration, name string, value time.Duration, usage string)
 		Usage: usage + "; m is minutes"}
 }
 
-func isTimeFlag(f cli.Flag) (is bool) {
-	if g, ok := f.(*cli.GenericFlag); ok {
-		_, is = g.Value.(parsed[time.Duration])
-	}
-	return is
-}
-
 func PercentFlag(to *int, name, usage string) cli.Flag {
 	return &cli.GenericFlag{Value: parsed[int]{to, units.ParsePercent}, Name: name, Usage: usage}
 }

@@ -31,10 +31,7 @@ func AtFlag(p *string, withoutIt string) cli.Flag {
 }
 
 // HostNow returns the current time in the zone of this host.
-func HostNow() (time.Time, error) {
-	now, err := clock.Now()
-	return now.Local(), err
-}
+func HostNow(ctx context.Context) time.Time { return clock.Now(ctx).Local() }
 
 // sharedMoment is the value of --at for all databases of a command line: "2 hours ago" is the same time for each, and
 // a question is asked once.
@@ -63,10 +60,8 @@ func (c *Common) ReadMoment(ctx context.Context, at string, out *ui.Console) (mo
 
 // ParseAt parses a value of --at. If its zone is in doubt, ParseAt asks a person, or else logs a warning.
 func ParseAt(ctx context.Context, at string, out *ui.Console) (v moment.Value, err error) {
-	now, err := HostNow()
-	if err == nil {
-		v, err = moment.Parse(at, now)
-	}
+	now := HostNow(ctx)
+	v, err = moment.Parse(at, now)
 	switch {
 	case err != nil:
 		return v, err

@@ -1,6 +1,7 @@
 package app
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -9,8 +10,8 @@ import (
 )
 
 // refuseMomentAsHook refuses --before MOMENT and --after MOMENT. They are hooks, so a shell would run the moment.
-func (l CommandLine) refuseMomentAsHook() error {
-	now, _ := HostNow() // any day will do
+func (l CommandLine) refuseMomentAsHook(ctx context.Context) error {
+	now := HostNow(ctx)
 	for _, o := range l.Given {
 		if !HasWord("before after", o.Name) || !moment.Resembles(o.Values[0], now) {
 			continue

@@ -43,13 +43,23 @@ func NewRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r
 	if r.CommandLine, err = Parse(args, stdout, stderr); err != nil || r.Command == nil {
 		return r, err
 	}
+	return r.load(ctx)
+}
+
+// Reload returns the request with other options, resolved by the environment and the configuration as they are now.
+func (r *Request) Reload(ctx context.Context, c *Command, given []GivenOption) (*Request, error) {
+	line := CommandLine{Command: c, words: r.words[:2], Given: given}
+	return (&Request{CommandLine: line, Stdout: io.Discard, stderr: io.Discard}).load(ctx)
+}
+
+func (r *Request) load(ctx context.Context) (*Request, error) {
 	v, err := r.NewValues()
 	r.Options, r.IsService = v.options, r.Command.Is.Has(ForAll) || v.options.Mode().Service
 	if err = cmp.Or(err, WorksOn(runtime.GOOS, r.Command, os.Geteuid())); err != nil {
 		return r, err
 	}
 	timezone.SetSite(v.options.Shared().siteZone)
-	if err := r.refuseMomentAsHook(); err != nil {
+	if err := r.refuseMomentAsHook(ctx); err != nil {
 		return r, err
 	}
 	copied := *r
@@ -60,7 +70,7 @@ func NewRequest(ctx context.Context, args []string, stdout, stderr io.Writer) (r
 	}
 	if err == nil {
 		accesskey.Use(cmp.Or(v.options.Shared().ConfigPath, os.Getenv("ZODBREPL_CONFIG"), DefaultConfig))
-		err = resolved.nameNode()
+		resolved.adviseNodeName()
 	}
 	return resolved, err
 }

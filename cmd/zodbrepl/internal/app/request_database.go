@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/urfave/cli/v2"
+
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/fault"
 )
@@ -21,14 +23,28 @@ func (l CommandLine) HasStorage() bool {
 		func(p phrase) bool { return p.name == "storage" })
 }
 
-// ResolveDatabase returns the paths and the connection options of the selected database, as status resolves them.
+// databaseOptions say where a database is, and how to reach its copies.
+type databaseOptions struct {
+	Common
+	targets []string
+}
+
+func (o *databaseOptions) Flags() []cli.Flag {
+	return o.WithPlace(TextFlag(&o.Data, "data", "", ""), TextFlag(&o.Repository, "repository", "", ""),
+		TextFlag(&o.Blobs, "blobs", "", ""), ListFlag(&o.targets, "target", ""))
+}
+
+// ResolveDatabase returns the paths and the connection options of the selected database.
 func (c *Common) ResolveDatabase(given ...GivenOption) (*Common, error) {
 	for name, value := range map[string]string{"storage": c.Storage, "config": c.ConfigPath, "key": c.Key} {
 		if c.Given[name] {
 			given = append(given, GivenOption{name, []string{value}})
 		}
 	}
-	v, err := FindCommand("status").NewValues(given...)
+	lookup := &Command{Name: c.Command, Use: site.Observes, Is: ForEach,
+		Settings: "data repository targets:target blobs" + PlaceSettings,
+		Options:  func() Options { return &databaseOptions{} }}
+	v, err := lookup.NewValues(given...)
 	if err != nil {
 		return nil, err
 	}

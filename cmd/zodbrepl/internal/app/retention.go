@@ -56,8 +56,8 @@ func (o *RetentionOptions) Retention() (r site.Retention, err error) {
 }
 
 // PruneTargetsFlag is the flag of a command that ships.
-func (c *Common) PruneTargetsFlag() cli.Flag {
-	return BoolFlag(&c.PruneTargets, "prune-targets", "then remove old chains from the targets as zodbrepl prune "+
+func PruneTargetsFlag(prunes *bool) cli.Flag {
+	return BoolFlag(prunes, "prune-targets", "then remove old chains from the targets as zodbrepl prune "+
 		"does, once a day. A target may have its own retention policy: sftp://bms2/x?keep-daily=7")
 }
 
@@ -70,7 +70,8 @@ func retentionReader(command string, file *ConfigFile) func(database string) (si
 		if database == "" {
 			from = nil
 		}
-		flags := append(o.KeepFlags(), o.QuarantineFlag(), shared.PruneTargetsFlag(), shared.TimeZoneFlag())
+		flags := append(o.KeepFlags(), o.QuarantineFlag(), PruneTargetsFlag(&shared.PruneTargets),
+			shared.TimeZoneFlag())
 		const names = "prune-targets time-zone" + RetentionSettings
 		if err := readSettings(command, from, database, names, flags); err != nil {
 			return site.Retention{}, err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 )
 
 // Digests returns a hash of each setting that the configuration file has, or could have, for the database and a
@@ -33,17 +32,11 @@ func (c *Common) Digests(command *Command) (map[string]string, error) {
 	return digests, nil
 }
 
-// Inherited is the environment of the process before a request has added the node name.
-var Inherited = os.Environ()
-
 // Overrides reports whether the command line or the environment has a setting, so that the file's value is not used.
 func (r *Request) Overrides(setting string) bool {
 	option, variable := r.Command.OptionOf(setting), Setting{Name: setting}.variableName()
 	isTyped := slices.ContainsFunc(r.Given, func(o GivenOption) bool { return o.Name == option })
-	return isTyped || slices.ContainsFunc(Inherited, func(entry string) bool {
-		name, value, _ := strings.Cut(entry, "=")
-		return value != "" && (name == variable || name == variable+FileSuffix)
-	})
+	return isTyped || os.Getenv(variable) != "" || os.Getenv(variable+FileSuffix) != ""
 }
 
 // ValueOf returns a setting that the command itself does not have, from the environment or else from the file.

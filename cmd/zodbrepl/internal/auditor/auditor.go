@@ -73,9 +73,9 @@ func endingOf(err error) ending {
 
 // BackedUp notes how a backup has ended. While backups fail, the copies matter most, so they are audited without a
 // shipment, unless this host is not the one to work there now.
-func (a *Runner) BackedUp(err error) {
+func (a *Runner) BackedUp(ctx context.Context, err error) {
 	if err == nil && a.Data != "" {
-		auditstate.Used{Data: a.Data, Blobs: site.Absolute(a.Blobs)}.NoteRepository(a.Repo)
+		auditstate.Used{Data: a.Data, Blobs: site.Absolute(a.Blobs)}.NoteRepository(ctx, a.Repo)
 	}
 	o := endingOf(err)
 	others := []error{fault.Refused, fault.Busy, fault.Usage, fault.Unreachable, fault.LaterFormat}
@@ -206,7 +206,7 @@ func OpenSite(db site.Database, repo backend.Dir, targets site.Copies, to transp
 	}
 
 	s.Others = &audit.Others{Open: func() (copies []audit.Copy) {
-		others, _ := db.Owner().Copies(context.Background(), site.Target|site.Remembered) // check reports the error
+		others, _ := db.Owner().Copies(db.Site.Background(), site.Target|site.Remembered) // check reports the error
 		for _, other := range others.Besides(targets.Addresses()...) {
 			c := openCopy(other.Address, to)
 			c.IsRemembered = other.Kind == site.Remembered

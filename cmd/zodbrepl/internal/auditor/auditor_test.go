@@ -35,7 +35,7 @@ func TestTheEndOfABackupDecidesWhetherTheRepositoryIsAudited(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a := &Runner{Repo: backend.Dir(t.TempDir())}
-			a.BackedUp(c.err)
+			a.BackedUp(t.Context(), c.err)
 			got := endingAt(t, a, "")
 			require.Equal(t, c.isOpen, got.isOpen)
 			require.Equal(t, c.isSuspected, got.suspicion != "")
@@ -45,7 +45,7 @@ func TestTheEndOfABackupDecidesWhetherTheRepositoryIsAudited(t *testing.T) {
 
 func TestEachTargetIsAuditedByItsOwnOutcome(t *testing.T) {
 	var a Runner
-	a.BackedUp(nil)
+	a.BackedUp(t.Context(), nil)
 	results := []transport.TargetResult{{Target: "down", Error: "x"}, {Target: "good"},
 		{Target: "damaged", Error: "x"}}
 	ofTargets := errors.Join(fault.Unreachable, fault.Corrupt)

@@ -73,5 +73,6 @@ var quantities = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompil
 func problemOf(f monitor.Finding) notify.Problem {
 	topic := f.Level.String() + " " + quantities().ReplaceAllString(" "+f.Text, " ")
 	id := fault.IdentityOf(fault.New(nil, "a problem of check").About(topic))
-	return notify.Problem{ID: id, Text: f.Level.String() + " - " + f.Text, Next: f.Next, IsWarning: !isGrave(f)}
+	return notify.Problem{ID: id, Text: f.Level.String() + " - " + f.Text, Next: f.Next.String(),
+		IsWarning: !isGrave(f)}
 }

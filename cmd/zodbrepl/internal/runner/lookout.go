@@ -12,6 +12,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/restore/monitor"
 )
 
@@ -69,6 +70,7 @@ func (l *lookout) run(ctx context.Context) {
 		s, roles := l.situation, l.roles
 		l.roles = nil
 		l.mu.Unlock()
+		ctx := nodename.With(ctx, s.plan.NodeName)
 
 		for _, role := range roles {
 			s.plan.Notifier.AnnounceRole(ctx, Watch, role)
@@ -122,12 +124,12 @@ func (s situation) verdict(ctx context.Context) (v monitor.Verdict) {
 	case time.Since(s.pausedSince) < pausePatience:
 		v.Summary = pausedStatus
 	default:
-		v.Findings = []monitor.Finding{{Level: triage.Critical, Next: "let that command finish, or end it",
+		v.Findings = []monitor.Finding{{Level: triage.Critical, Next: fault.Text("let that command finish, or end it"),
 			Text: "recover or rejoin has paused the service since " + fault.Time(s.pausedSince.Truncate(time.Second))}}
 	}
 
 	if s.invalid != nil {
-		v.Findings = append(v.Findings, monitor.Finding{Level: triage.Warning, Next: fault.Next(s.invalid),
+		v.Findings = append(v.Findings, monitor.Finding{Level: triage.Warning, Next: fault.Text(fault.Next(s.invalid)),
 			Text: "the service goes on with its last valid configuration: " + fault.Line(s.invalid)})
 	}
 	return v

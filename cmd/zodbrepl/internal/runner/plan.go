@@ -21,6 +21,7 @@ const (
 
 // Plan is a valid configuration of the database.
 type Plan struct {
+	NodeName   string // it may change with the file, so it replaces the one in the context of the service
 	Data       string
 	Repository backend.Dir // the master's own; "": there is none
 	HasFrom    bool        // without the setting from, a standby follows the repository in its state

@@ -12,6 +12,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
@@ -97,10 +98,11 @@ func isRunning(ctx context.Context, p *Plan) bool {
 func (l *loop) round(ctx context.Context) {
 	l.refreshPlan(ctx)
 	p := l.planner.plan
+	ctx = nodename.With(ctx, p.NodeName)
 
-	st, _, unread := node.ReadState(p.Data)
+	st, _, unread := node.ReadState(ctx, p.Data)
 	role := l.job.reap(p, st)
-	if l.weekly.reap() {
+	if l.weekly.reap(ctx) {
 		l.dueAt = time.Time{}
 	}
 	if unread == nil {
@@ -192,7 +194,7 @@ func (l *loop) examine(ctx context.Context, p *Plan, st node.State) {
 	if l.due == "" || l.planner.invalid != nil {
 		return
 	}
-	if l.weekly.start(l.due, p, l.job.isWell(st)) {
+	if l.weekly.start(ctx, l.due, p, l.job.isWell(st)) {
 		l.due = ""
 	}
 }

@@ -58,17 +58,17 @@ func (a attempt) next(code int, now time.Time) attempt {
 }
 
 // reap takes the result of a child that has ended, and reports whether there was one.
-func (w *weekly) reap() bool {
+func (w *weekly) reap(ctx context.Context) bool {
 	if w.child == nil || !w.child.hasEnded() {
 		return false
 	}
-	w.note(w.child.exitCode())
+	w.note(ctx, w.child.exitCode())
 	w.child = nil
 	return true
 }
 
-func (w *weekly) note(code int) {
-	now, _ := clock.Now() // the command has failed without it
+func (w *weekly) note(ctx context.Context, code int) {
+	now := clock.Now(ctx)
 	w.attempts[w.name] = w.attempts[w.name].next(code, now)
 	w.log.Info("a weekly examination has ended", "command", w.name, "reason", fmt.Sprint("exit code ", code))
 }
@@ -83,11 +83,11 @@ func (w *weekly) stop() {
 
 // due returns the examination that should run now, or "". A standby gets no drill, which would download every blob.
 func (w *weekly) due(ctx context.Context, p *Plan, st node.State) string {
-	now, err := clock.Now()
-	if err != nil || w.child != nil {
+	if w.child != nil {
 		return ""
 	}
 
+	now := clock.Now(ctx)
 	isRecent := func(at time.Time, limit time.Duration) bool {
 		return now.Sub(at) < limit && !repository.IsAhead(at, now)
 	}
@@ -130,7 +130,7 @@ func recorded(ctx context.Context, name string, p *Plan, st node.State) time.Tim
 }
 
 // start starts a due examination when the job has caught up, so that it meets no copy that is still being filled.
-func (w *weekly) start(name string, p *Plan, isJobWell bool) (hasTried bool) {
+func (w *weekly) start(ctx context.Context, name string, p *Plan, isJobWell bool) (hasTried bool) {
 	if w.dueSince.IsZero() {
 		w.dueSince = time.Now()
 	}
@@ -144,7 +144,7 @@ func (w *weekly) start(name string, p *Plan, isJobWell bool) (hasTried bool) {
 	if err != nil {
 		w.log.Error("cannot start a weekly examination", "command", name, "err", err, "next",
 			"check the memory of this host; the service tries again")
-		w.note(1)
+		w.note(ctx, 1)
 		return true
 	}
 	w.child = c

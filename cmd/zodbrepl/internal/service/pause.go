@@ -27,7 +27,7 @@ const StopLimit = 5 * time.Minute
 func Pause(ctx context.Context, data, command string) (resume func(), err error) {
 	var wish *backend.Lock
 	_ = clock.Poll(ctx, probeLimit, pausePoll, func() bool {
-		wish, err = backend.LockBeside(data, pauseExt, command+" of "+data)
+		wish, err = backend.LockBeside(ctx, data, pauseExt, command+" of "+data)
 		return !errors.Is(err, fault.Busy)
 	})
 	if errors.Is(err, fs.ErrNotExist) { // the command reports the missing directory, or creates it

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"net/url"
@@ -85,7 +86,7 @@ func hasStoragesOf(file config.File, found []siteConfig) bool {
 }
 
 // loadDatabases takes the databases from the configuration.
-func (h *host) loadDatabases() error {
+func (h *host) loadDatabases(ctx context.Context) error {
 	file, err := app.ReadConfig(h.Config)
 	if err != nil {
 		return err
@@ -101,7 +102,7 @@ func (h *host) loadDatabases() error {
 		if db.Data == "" {
 			return fault.New(fault.Usage, "init: the database %s in %s has no setting data", st.Name, h.Config)
 		}
-		if err := db.readNode(fault.New(nil, "%s: data %s", h.Config, db.Data)); err != nil {
+		if err := db.readNode(ctx, fault.New(nil, "%s: data %s", h.Config, db.Data)); err != nil {
 			return err
 		}
 		h.Databases = append(h.Databases, db)
@@ -111,7 +112,7 @@ func (h *host) loadDatabases() error {
 }
 
 // readNode finds the owner and the role of a database. ifMissing begins the error about its directory.
-func (db *initDatabase) readNode(ifMissing *fault.Error) error {
+func (db *initDatabase) readNode(ctx context.Context, ifMissing *fault.Error) error {
 	fi, err := os.Stat(db.Data)
 	exists := err == nil
 	if errors.Is(err, fs.ErrNotExist) {
@@ -123,7 +124,7 @@ func (db *initDatabase) readNode(ifMissing *fault.Error) error {
 				"on a new standby, create the directory of Data.fs for that user")
 	}
 
-	state, _, err := node.ReadState(db.Data)
+	state, _, err := node.ReadState(ctx, db.Data)
 	db.owner, db.role = app.OwnerOf(fi), state.Role
 	db.isMaster = exists && state.Role != node.Standby
 	return err

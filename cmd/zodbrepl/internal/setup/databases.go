@@ -77,7 +77,7 @@ func (s *setup) addDatabase(ctx context.Context, name string, st zconfig.Storage
 	for _, wrapper := range st.Wrappers {
 		s.warn("%s is inside <%s>: data or keys that this keeps elsewhere are NOT backed up", name, wrapper)
 	}
-	if err := db.readNode(st.Data.At.Errorf("path %s", db.Data)); err != nil {
+	if err := db.readNode(ctx, st.Data.At.Errorf("path %s", db.Data)); err != nil {
 		return err
 	}
 	s.Databases = append(s.Databases, db)

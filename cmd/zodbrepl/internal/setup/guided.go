@@ -45,7 +45,7 @@ func (s *setup) runGuided(ctx context.Context) error {
 // planGuided refuses what it can, and writes nothing.
 func (s *setup) planGuided(ctx context.Context) (change configChange, err error) {
 	if s.asksForNothingNew() {
-		err = s.loadDatabases()
+		err = s.loadDatabases(ctx)
 	} else {
 		err = s.planDatabases(ctx)
 	}
@@ -145,7 +145,7 @@ func (s *setup) finish(ctx context.Context) error {
 
 // runAdjustment changes the alerts of a host that is set up, or accepts a copy of recovery.key.
 func (s *setup) runAdjustment(ctx context.Context) error {
-	if err := s.loadDatabases(); err != nil {
+	if err := s.loadDatabases(ctx); err != nil {
 		return err
 	}
 	if err := s.starter.readUnitAccounts(ctx); err != nil {

@@ -25,7 +25,8 @@ func (s *setup) preflight(ctx context.Context) error {
 		if err := db.preflight(ctx, s.Config); err != nil {
 			db.Level = triage.Unknown
 			db.Findings = []monitor.Finding{{Level: db.Level, Text: "the preflight did not run: " + err.Error(),
-				Next: "make sure that the user " + db.Account + " may run zodbrepl and read the configuration"}}
+				Next: fault.Text("make sure that the user " + db.Account + " may run zodbrepl " +
+					"and read the configuration")}}
 		}
 		if db.takeOver && s.restore { // that is the next step
 			db.dropFirstFinding()
@@ -69,7 +70,8 @@ func (db *initDatabase) preflight(ctx context.Context, config string) error {
 	}
 	db.Level = levelNamed(result.Level)
 	for _, f := range result.Findings {
-		db.Findings = append(db.Findings, monitor.Finding{Level: levelNamed(f.Level), Text: f.Finding, Next: f.Remedy})
+		db.Findings = append(db.Findings, monitor.Finding{Level: levelNamed(f.Level), Text: f.Finding,
+			Next: fault.Text(f.Remedy)})
 	}
 	// If that is the only problem, the host is set up, and the rest is the operator's decision. The gravest is first.
 	db.takeOver = result.TakeOver && len(db.Findings) > 0 &&

@@ -84,7 +84,7 @@ func (db *initDatabase) print(w io.Writer) {
 	for _, f := range db.Findings {
 		if f.Level != triage.OK {
 			plain.Fprintf(w, "  %s - %s\n", f.Level, f.Text)
-			ui.PrintNext(w, "    ", f.Next)
+			ui.PrintNext(w, "    ", f.Next.String())
 		}
 	}
 }

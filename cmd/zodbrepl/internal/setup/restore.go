@@ -29,7 +29,7 @@ type restorer struct{ *surveyor }
 // a rehearsal may have the master's.
 func (r restorer) hasTakenOver(ctx context.Context, db *initDatabase) bool {
 	_, found := r.followedOf(ctx, db)
-	host, _ := nodename.Get() // without a name, this host has written nothing
+	host, _ := nodename.Get(ctx) // without a name, this host has written nothing
 	if name := app.First(db.settings, "node-name"); name != "" {
 		host = name
 	}

@@ -57,17 +57,17 @@ func (s Settings) Has(a Address) bool {
 	return slices.ContainsFunc(s.Addresses(), a.LeadsTo)
 }
 
-// Examined returns the repository for a command that Examines. The setting "repository" of a standby is for the time
-// when that node is the master.
-func (s Settings) Examined() (Address, error) {
-	if s.Data == "" || s.From.Name == "" {
-		return s.Repository, nil
+// Examined returns the repository of a database for a command that Examines. The setting "repository" of a standby is
+// for the time when that node is the master.
+func (s Site) Examined(db Settings) (Address, error) {
+	if db.From.Name == "" {
+		return db.Repository, nil
 	}
-	st, _, err := node.ReadState(s.Data)
+	st, err := s.State(db.Data)
 	if err == nil && st.Role == node.Standby {
-		return s.From, nil
+		return db.From, nil
 	}
-	return s.Repository, err
+	return db.Repository, err
 }
 
 // Selection is what a command line says about its database.
@@ -115,7 +115,7 @@ func (s Site) Resolve(of Selection) (d Database, err error) {
 	}
 	// A standby keeps the key with which it has followed, or it would follow a plain forgery.
 	if of.Use.Has(Follows) && d.Key == "" && d.From.Name != "" {
-		if st, _ := d.state(); d.From.Is(Parse(st.Source)) { // the command reports an error
+		if st, _ := d.Site.State(d.Data); d.From.Is(Parse(st.Source)) { // the command reports an error
 			key := Parse(st.Source).Key
 			if key != "" && d.Configured.followsWithoutKey(d.From) { // that of the target may be writer.key
 				d.From = of.Options.From
@@ -180,17 +180,17 @@ func (d Database) Owner() Database {
 	return owner
 }
 
-// state returns the zero State if there is no Data.fs.
-func (s Settings) state() (st node.State, err error) {
-	if s.Data != "" {
-		st, _, err = node.ReadState(s.Data)
+// State returns the role and position of a Data.fs. It is the zero State if data is "", or has no state file.
+func (s Site) State(data string) (st node.State, err error) {
+	if data != "" {
+		st, _, err = node.ReadState(s.Background(), data)
 	}
 	return st, err
 }
 
 // Followed returns what --from names, or else the repository that this node follows or has followed, and its state.
 func (d Database) Followed() (Address, node.State, error) {
-	st, err := d.state()
+	st, err := d.Site.State(d.Data)
 	if d.From.Name != "" { // the command reports the error
 		return d.From, st, nil
 	}
@@ -199,7 +199,7 @@ func (d Database) Followed() (Address, node.State, error) {
 
 // Current returns the repository that a master backs up into, or that a standby follows.
 func (d Database) Current() (Address, error) {
-	st, err := d.state()
+	st, err := d.Site.State(d.Data)
 	if d.Repository.Name == "" || st.Role == node.Standby {
 		return cmp.Or(d.From, d.rekeyed(Parse(st.Source))), err
 	}

@@ -49,7 +49,7 @@ func (d Database) Known(limit time.Duration) Known {
 	if !d.of.Use.Has(Follows | Observes) {
 		k.Read, k.From = cmp.Or(d.Repository, d.From), Address{}
 	}
-	more, err := timeout.Get(context.Background(), timeout.Limit{Where: timeout.Path(k.Read.Name), After: limit},
+	more, err := timeout.Get(d.Site.Background(), timeout.Limit{Where: timeout.Path(k.Read.Name), After: limit},
 		func() (Known, error) { return d.search(k), nil }, nil)
 	if err != nil {
 		k.add(d.Configured)
@@ -59,6 +59,7 @@ func (d Database) Known(limit time.Duration) Known {
 }
 
 func (d Database) search(k Known) Known {
+	ctx := d.Site.Background()
 	if d.of.Selected != nil {
 		k.add(d.Implied())
 	} else {
@@ -83,26 +84,26 @@ func (d Database) search(k Known) Known {
 			k.Shipper, k.ShippedTo = d.shipperOf(a)
 		}
 	}
-	st, _ := k.state() // the suggested command reports the error
+	st, _ := d.Site.State(k.Data) // the suggested command reports the error
 	if k.IsStandby = st.Role == node.Standby; k.IsStandby && !d.From.Is(k.From) && st.Source != "" {
 		k.From = d.rekeyed(Parse(st.Source).Among(k.From))
 	}
 	if dir := backend.Dir(k.Repository.Local()); k.IsStandby && dir != "" {
-		content, err := repository.FirstContent(context.Background(), dir)
+		content, err := repository.FirstContent(ctx, dir)
 		k.isUnused = content == "" && err == nil
 	}
 	if st.Blobs != nil {
 		k.Blobs = cmp.Or(k.Blobs, st.Blobs.Directory)
 	}
 	if k.Data != "" && k.Blobs == "" {
-		k.Blobs = auditstate.Used{Data: k.Data}.BlobDirectory()
+		k.Blobs = auditstate.Used{Data: k.Data}.BlobDirectory(ctx)
 	}
 	return k
 }
 
 // remembered returns what the hints of a repository say about this host's backups and shipments. data may be "".
 func (d Database) remembered(a Address, data string) (s, former Settings) {
-	ctx, dir := context.Background(), backend.Dir(a.Local())
+	ctx, dir := d.Site.Background(), backend.Dir(a.Local())
 	s.Targets = d.shippedFrom(ctx, a)
 	if _, backsUp := hints.Backups.LastSuccess(dir); !backsUp {
 		return s, former
@@ -130,7 +131,7 @@ func (d Database) remembered(a Address, data string) (s, former Settings) {
 // shipperOf returns the repository from which this host ships to a directory, and all its targets. The repository
 // must confirm the note in the directory, which others may write.
 func (d Database) shipperOf(target Address) (Address, []Address) {
-	ctx := context.Background()
+	ctx := d.Site.Background()
 	note, _ := hints.ReadSource(ctx, backend.Dir(target.Local()))
 	repo := Parse(note.Repository)
 	if all := d.shippedFrom(ctx, repo); slices.ContainsFunc(all, target.Is) {

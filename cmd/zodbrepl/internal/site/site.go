@@ -13,8 +13,19 @@
 // the retention.
 package site
 
+import (
+	"context"
+	"time"
+
+	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/nodename"
+)
+
 // Site is what the environment and the configuration of this host say about a site. The zero value has no database.
 type Site struct {
+	NodeName string           // by which logs, states and findings know this host; "": the host name
+	Clock    func() time.Time // nil: that of the system
+
 	Environment    Settings // the database that the environment describes, if any
 	EnvironmentKey string   // also if the environment has no database
 	EnvMinFree     string   // min-free in the environment
@@ -27,6 +38,14 @@ type Site struct {
 	// The name "" stands for the environment alone.
 	ReadRetention func(database string) (Retention, error)
 }
+
+// Context returns the context for work on the site. It carries the node name and the clock to the packages below.
+func (s Site) Context(parent context.Context) context.Context {
+	return clock.With(nodename.With(parent, s.NodeName), s.Clock)
+}
+
+// Background is Context for a short read that nothing cancels.
+func (s Site) Background() context.Context { return s.Context(context.Background()) }
 
 // Databases returns those of the environment and of the configuration.
 func (s Site) Databases() ([]Settings, error) {

@@ -44,6 +44,7 @@ func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err err
 	if err != nil {
 		return nil, err
 	}
+	srv.BaseContext = func(net.Listener) context.Context { return context.WithoutCancel(ctx) }
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", o.Address)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"os/user"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -19,6 +20,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/sys/kernel"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // KeyPath is the path by which a child reads the key that it was handed.
@@ -97,7 +99,7 @@ func (a Account) command(ctx context.Context, key []byte, words ...string) (_ *e
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: a.Owner.Credential(), Setsid: true}
 		cmd.Dir, cmd.Env = "/", a.Owner.Environment()
 	}
-	cmd.Env = append(cmd.Env, a.Env...)
+	cmd.Env = slices.Concat(cmd.Env, nodename.Variables(ctx), a.Env)
 	if key == nil {
 		return cmd, func() {}, nil
 	}
