@@ -109,7 +109,7 @@ dist: ## dist/: static binaries, .deb, .rpm, wheels and images for Linux on amd6
 s3-server:
 	@[ '$(TEST_S3)' = none ] || internal/testing/s3test/install.sh $(or $(TEST_S3),versitygw) >/dev/null
 
-# cmd/zodbrepl is a third of the work, mostly on one core. With more packages beside it, it would end long after them.
+# cmd/zodbrepl is half of the work, and runs several processes. With more packages beside it, it would end last.
 .PHONY: test
 test: export TEST_S3 := $(or $(TEST_S3),$(if $(FULL),versitygw,none))
 test: s3-server ## the product, in small scopes, with fixed seeds and without an S3 server; needs only Go

@@ -55,6 +55,9 @@ func TestMain(m *testing.M) {
 	programs := map[string]func(){"zodbrepl": main, "repozo": main, "zeo": zeoMain, "fakessh": fakeSSH,
 		"peak": peakMain, "cron": cronMain, "grow": func() { os.Exit(runGrow(os.Args, os.Stdout, os.Stderr)) }}
 	if programs[filepath.Base(os.Args[0])] == nil {
+		if flag.Parse(); !wantsOneProcess() {
+			os.Exit(runInBatches())
+		}
 		time.Local = time.UTC   // as in the scripts
 		debug.SetGCPercent(400) // next to nothing outlives a command
 		setEnvironment(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "AWS_") }))
