@@ -52,7 +52,7 @@ whatever the result is. FILE has all databases, and its name ends in .prom.`,
 		Use:        site.Observes,
 		Is:         app.ForEach | app.PlugIn,
 		SelectedBy: "data repository target",
-		Settings:   nodeSettings,
+		Settings:   nodeSettings + " from",
 		Options:    func() app.Options { return &checkOptions{} },
 	}
 }

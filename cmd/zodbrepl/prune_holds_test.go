@@ -233,3 +233,11 @@ func TestADailyPruneContinuesWhenTheAuditHasHealedWhatItFound(t *testing.T) {
 	require.Len(t, s.chains("repo"), 2)
 	s.run(0, "check")
 }
+
+func TestATargetThatWasOnlyOnceGivenHoldsNoChain(t *testing.T) {
+	s := newNightly(t, "directory", "")
+	s.nights(1, 1, "backup")
+	s.run(0, "ship --target WRITE")
+	s.nights(5, 2, "backup --full")
+	require.Len(t, s.chains("repo"), 2)
+}

@@ -144,7 +144,8 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 		Version: version, Log: r.log,
 		Blobs: incremental.BlobOptions{Directory: r.blobs, None: r.noBlobs, Told: new(sync.Once)},
 	}
-	db := site.Database{Settings: site.Settings{Repository: r.paths().DB.Repository}}
+	paths := r.paths().DB
+	db := site.Database{Settings: site.Settings{Repository: paths.Repository}, Site: paths.Site}
 	if r.killOld {
 		o.Veto = func(ctx context.Context, goes func(string) bool, last history.Name) error {
 			v := survivorsOf(ctx, db, db.Repository, nil)

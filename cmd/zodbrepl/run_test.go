@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/internal/testing/s3test"
 	"zodbrepl/internal/testing/testkit"
@@ -491,4 +493,17 @@ func TestCheckShowsWhyAFormerMasterCannotFollow(t *testing.T) {
 	one.awaitCheck("the service then starts watch by itself")
 	one.end()
 	two.end()
+}
+
+// Like check, the service asks the repository that watch has followed: only the state may have its key.
+func TestTheCheckOfTheServiceIgnoresTheSettingFrom(t *testing.T) {
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.WriteFile("z.yaml", []byte("data: Data.fs\nrepository: repo\nfrom: share\n"), 0o644))
+	r, err := app.NewRequest(t.Context(), strings.Fields("zodbrepl run --config z.yaml"), io.Discard, io.Discard)
+	require.NoError(t, err)
+
+	node, err := (&planLoader{request: r, selection: r.Given}).resolve(t.Context(), servedNodeSettings)
+	require.NoError(t, err)
+	require.NotEmpty(t, node.Shared().Data)
+	require.Empty(t, node.Shared().From)
 }

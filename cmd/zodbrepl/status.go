@@ -44,7 +44,7 @@ A terminal gets colours, unless the environment variable NO_COLOR is set.`,
 		Use:        site.Observes,
 		Is:         app.ForEach,
 		SelectedBy: "data repository target",
-		Settings:   "data repository targets:target blobs" + app.PlaceSettings + app.LimitSettings,
+		Settings:   nodeSettings,
 		Options:    func() app.Options { return &statusOptions{nodeOptions: nodeOptions{withReach: true}} },
 		Run:        statusAll,
 	}

@@ -42,7 +42,7 @@ func TestACommandWithoutTargetsGetsEachCopyWithItsKeyAndPolicy(t *testing.T) {
 	for _, c := range copies {
 		keep, err := c.Keep()
 		require.NoError(t, err)
-		got = append(got, row{c.Kind, filepath.Base(c.Local()), c.Key, keep.Last})
+		got = append(got, row{c.Kind, filepath.Base(c.Dir), c.Key, keep.Last})
 	}
 	require.Equal(t, []row{{Own, "repo", "", 2}, {Target, "a", "/etc/a.key", 2}, {Target, "b", "", 9},
 		{Followed, "followed", "", 2}}, got)
@@ -71,4 +71,44 @@ func TestTwoSitesInOneProcessHaveTheirOwnNamesAndClocks(t *testing.T) {
 	name, err = nodename.Get(b)
 	require.NoError(t, err)
 	require.Equal(t, "b", name)
+}
+
+// A live backup prunes for months with the database that it has resolved at its start.
+func TestALaterStepHasTheTargetsAndRulesThatTheFileHasNow(t *testing.T) {
+	db := configured(t, Retention{Keep: retention.Keep{Last: 2}})
+	started, err := db.Copies(t.Context(), Target)
+	require.NoError(t, err)
+	edited := db.Configured
+	edited.Targets = ParseAll([]string{"file:///mnt/a?key=/etc/a.key&keep-yearly=10", "/mnt/c"})
+	db.Site.File = func() ([]Settings, error) { return []Settings{edited}, nil }
+
+	keep, err := db.CopyAt(Target, started[0].Address).Keep()
+	require.NoError(t, err)
+	require.Equal(t, retention.Keep{Yearly: 10}, keep)
+	step, err := db.For(Examines)
+	require.NoError(t, err)
+	targets, err := step.Copies(t.Context(), Target)
+	require.NoError(t, err)
+	require.Equal(t, "/mnt/c", targets[1].Local())
+
+	db.Site.File = func() ([]Settings, error) { return nil, nil }
+	_, err = db.For(Examines)
+	require.ErrorContains(t, err, `no database "main"`)
+	_, err = db.CopyAt(Target, started[0].Address).Keep()
+	require.Error(t, err)
+}
+
+func TestAShipmentWithinAnotherCommandHasTheKeyOfItsDataFS(t *testing.T) {
+	dir := t.TempDir()
+	data := filepath.Join(dir, "Data.fs")
+	s := Site{Environment: Settings{Data: data, Repository: Parse(dir + "/own"), Targets: ParseAll([]string{"/mnt/a"})},
+		File: func() ([]Settings, error) {
+			return []Settings{{Name: "main", Data: data, Key: "/etc/a.key", Repository: Parse(dir + "/other")}}, nil
+		}}
+	db, err := s.Resolve(Selection{Use: Examines, Options: Settings{Repository: s.Environment.Repository}})
+	require.NoError(t, err)
+
+	step, err := db.For(Ships)
+	require.NoError(t, err)
+	require.Equal(t, "/etc/a.key", step.Targets[0].Key)
 }

@@ -126,14 +126,36 @@ func (s Site) Resolve(of Selection) (d Database, err error) {
 	return d, nil
 }
 
-// For returns the database as the settings alone give it to a command with another use.
+// reread returns the database with the settings that the file has now. A service outlives their changes.
+func (d Database) reread() (Database, error) {
+	if d.of.Selected == nil || d.of.Selected.Name == "" {
+		return d, nil
+	}
+	all, err := d.Site.File()
+	i := slices.IndexFunc(all, func(s Settings) bool { return s.Name == d.of.Selected.Name })
+	if err != nil || i < 0 {
+		return d, cmp.Or[error](err, fault.New(fault.Usage, "the configuration has no database %q any more",
+			d.of.Selected.Name).Remedy("put it back, or stop this command"))
+	}
+	d.Configured, d.of.Selected = all[i], &all[i]
+	return d, nil
+}
+
+// For returns the database as the settings alone now give it to a command with another use.
 func (d Database) For(use Use) (Database, error) {
+	d, err := d.reread()
+	if err != nil {
+		return d, err
+	}
 	options := d.configuredOptions()
 	if !use.Has(Ships) {
 		options.Targets = nil
 	}
 	if !use.Has(Follows) {
-		options.Data, options.From = "", Address{}
+		options.From = Address{}
+	}
+	if !use.Has(Ships | Follows) { // their keys depend on it
+		options.Data = ""
 	}
 	other, err := d.resolveAgain(use, options)
 	other.PrunesTargets = d.PrunesTargets

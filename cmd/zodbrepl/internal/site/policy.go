@@ -55,16 +55,16 @@ func (c Copy) keepInURL() (retention.Keep, error) {
 	if err != nil || keep != (retention.Keep{}) {
 		return keep, err
 	}
-	return transport.KeepOf(c.Among(c.of.Configured.Targets...).String())
+	now, err := c.of.reread()
+	if err != nil {
+		return keep, err
+	}
+	return transport.KeepOf(c.Among(now.Configured.Targets...).String())
 }
 
 // Policies returns the chains that a prune keeps in the copy, and those that are sent to it. A target that nobody
-// prunes gets all chains, unless its URL has rules. A remembered target has no known policy.
+// prunes gets all chains, unless its URL has rules.
 func (c Copy) Policies() (p placement.Policies) {
-	if c.Kind == Remembered {
-		return p
-	}
-
 	r, unknown := c.of.Retention() // prune reports the errors
 	if keep, err := c.KeepBy(r.Keep); unknown == nil && err == nil && keep != (retention.Keep{}) {
 		p.OfPrune = keep.Retains
