@@ -110,7 +110,7 @@ func settingIn(settings *yaml.Node, name string) *yaml.Node {
 }
 
 func encode(doc *yaml.Node) ([]byte, error) {
-	untagMerges(doc)
+	restyle(doc)
 	var b bytes.Buffer
 	out := yaml.NewEncoder(&b)
 	out.SetIndent(2)
@@ -118,13 +118,17 @@ func encode(doc *yaml.Node) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// untagMerges keeps the encoder from writing "!!merge" before each "<<".
-func untagMerges(n *yaml.Node) {
+// restyle avoids two faults of the encoder: it writes "!!merge" before each "<<", and adds a line to a folded text
+// that has an indented one.
+func restyle(n *yaml.Node) {
 	if n.Tag == "!!merge" {
 		n.Tag = ""
 	}
+	if n.Style == yaml.FoldedStyle {
+		n.Style = yaml.LiteralStyle
+	}
 	for _, child := range n.Content {
-		untagMerges(child)
+		restyle(child)
 	}
 }
 

@@ -25,6 +25,7 @@ func TestSetChangesOneSettingAndKeepsTheComments(t *testing.T) {
 	}{
 		"all comments stay":     {commented, key, strings.Replace(commented, "/k", "/new", 1)},
 		"a quoted value with #": {"notify: 'a # b' # c\n", Change{"", "notify", "x"}, "notify: x # c\n"},
+		"a folded text":         {"notify: >\n  a\n  b &&\n    c\n", key, "notify: |\n  a b &&\n    c\nkey: /new\n"},
 		"the same value":        {"key:   '/k'\r\n", Change{"", "key", "/k"}, "key:   '/k'\r\n"},
 		"a member of a group": {"keep: {within: 14d, monthly: 12}\n", Change{"", "keep-within", "90d"},
 			"keep: {within: 90d, monthly: 12}\n"},
