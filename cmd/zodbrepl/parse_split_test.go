@@ -23,6 +23,7 @@ func TestAValueThatIsSplitFromItsOptionIsRefused(t *testing.T) {
 		"backup -f Data.fs -r repo --name before upgrade":  `backup takes no argument, got ["upgrade"]`,
 		"prune -r repo --drop-name before the upgrade":     `prune takes no argument, got ["the" "upgrade"]`,
 		"inspect --from yesterday 14:00 --records Data.fs": `inspect takes [FILE], got ["14:00" "Data.fs"]`,
+		"check-fs Data.fs":                                 "a Data.fs follows -f",
 		"watch --from repo Standby.fs":                     "put each value after its option",
 	} {
 		code, output := typedLine(typed)
