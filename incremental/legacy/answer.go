@@ -2,6 +2,8 @@ package legacy
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"regexp"
@@ -10,9 +12,13 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/layout"
 )
 
 const rolePromoted = "promoted"
+
+// ConditionOlder marks a status that stands for an answer.
+const ConditionOlder = "older-release"
 
 // answer is the status of a standby, in the file <host>.<hash of the path>.standby.
 type answer struct {
@@ -47,19 +53,19 @@ func (a answer) node() string {
 
 // Status has the fields of repository.StandbyStatus that an answer has.
 type Status struct {
-	Node    string
-	Host    string
-	Data    string
-	Lineage string
-	Epoch   int
-	Role    string
+	Node    string `json:"node"`
+	Host    string `json:"host"`
+	Data    string `json:"data"`
+	Lineage string `json:"lineage"`
+	Epoch   int    `json:"epoch"`
+	Role    string `json:"role"`
 	// Entry is a history.Locator in Epoch; the increment may be of an earlier epoch.
-	Entry history.Ref
+	Entry history.Ref `json:"entry,omitzero"`
 	history.Boundary
-	Applied   time.Time
-	Condition string
-	Message   string
-	Updated   time.Time
+	Applied   time.Time `json:"applied_at,omitzero"`
+	Condition string    `json:"condition_name"`
+	Message   string    `json:"message,omitempty"`
+	Updated   time.Time `json:"updated_at,omitzero"`
 }
 
 func (a answer) status() Status {
@@ -80,6 +86,27 @@ func Statuses(src backend.Source) (all []Status) {
 		}
 	}
 	return all
+}
+
+// migrateAnswers gives each standby that has only an answer a status that refers to it. Nobody lists a migrated
+// repository for answers, so a prune would not wait for that standby. Its upgraded watch replaces the status.
+func (v *view) migrateAnswers(ctx context.Context, p backend.Place) error {
+	for _, a := range v.answers {
+		if a.Role == rolePromoted { // it follows nobody
+			continue
+		}
+		a.place = place{} // a status has no position without an end hash
+		a.Condition = ConditionOlder
+		a.Message = "it last reported with release " + Release + ": upgrade zodbrepl on that host, and start watch"
+		doc, err := json.MarshalIndent(a.status(), "", "  ")
+		if err == nil {
+			err = p.Create(ctx, layout.StandbyDir+"/"+a.node(), append(doc, '\n'))
+		}
+		if err != nil && !errors.Is(err, backend.ErrExists) {
+			return err
+		}
+	}
+	return nil
 }
 
 // ReadAnswer returns what the standby with the Data.fs at a path of a host has reported last.

@@ -20,7 +20,7 @@ import (
 // Migrate stores the entries that List has added, and says so. For any other repository it does and costs nothing. It
 // takes no lock: hosts that migrate at the same time write the same bytes. A crash leaves, at each point:
 //
-//	migration begun   the marker
+//	migration begun   the marker, and a status for each answer
 //	entry migrated    any of the entries, each with its list of blobs; the manifests stand for the others
 func Migrate(ctx context.Context, p backend.Place, log *slog.Logger) error {
 	v := viewOf(p)
@@ -56,6 +56,9 @@ func (v *view) store(ctx context.Context, p backend.Place, names []history.Name)
 		return err
 	}
 	if err := p.Create(ctx, history.Dir+"/"+markerName, nil); err != nil {
+		return err
+	}
+	if err := v.migrateAnswers(ctx, p); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "migration begun")
