@@ -152,7 +152,8 @@ func TestKeyIsNotLostOnTheWayToANewTarget(t *testing.T) {
 	require.Contains(t, s.run(2, "ship -r repo --target TARGET"), "--key none")
 	require.Empty(t, s.stored(""))
 	s.run(0, "ship -r repo --target WRITE")
-	s.run(0, "ship -r repo --target out") // as in the releases
+	require.Contains(t, s.run(2, "ship -r repo --target out"), "--key none")
+	s.run(0, "ship -r repo --target out --key none")
 }
 
 func TestKeyIsNotDroppedForATargetThatWasReplaced(t *testing.T) {

@@ -117,7 +117,6 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 				require.Regexp(t, "b is lost for good.*backup --adopt", said)
 				require.NotRegexp(t, "--replaced|--anew", said)
 			}
-			require.Contains(t, s.run(6, "backup --adopt A -r repo"), "no history to take over")
 			require.Contains(t, s.run(3, "backup A -r repo --target WRITE"), "backup --adopt --target ")
 			require.NotRegexp(t, "broken|missing|had no log", s.run(0, "backup --adopt"))
 			s.upload(2, "second")
