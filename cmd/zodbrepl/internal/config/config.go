@@ -88,7 +88,7 @@ func Read(path string, known []string) (File, error) {
 	if err != nil {
 		return File{}, err
 	}
-	if fi.Mode()&0o002 != 0 {
+	if fi.Mode()&0o002 != 0 && path != os.DevNull {
 		return File{}, fault.New(fault.Usage, "%s is writable by all users", path).
 			Remedy("chmod o-w %s", fault.Quote(path))
 	}

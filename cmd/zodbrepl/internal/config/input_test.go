@@ -82,3 +82,9 @@ func TestACommaSeparatesOnlyBeforeAFullPathOrAURL(t *testing.T) {
 		require.Equal(t, want, strings.Join(SplitPlaces(text), "|"))
 	}
 }
+
+func TestTheNullDeviceIsAnEmptyConfiguration(t *testing.T) {
+	file, err := Read(os.DevNull, nil)
+	require.NoError(t, err)
+	require.Empty(t, file.Storages)
+}
