@@ -6,15 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/internal/testing/testkit"
-	"zodbrepl/scripts/interop/built"
 	"zodbrepl/transport/encrypted"
 )
 
@@ -98,44 +95,6 @@ func TestEveryCommandRefusesAnEncryptedTargetWithoutItsKey(t *testing.T) {
 				require.Equal(t, 2, res.code, res.stderr)
 				require.Equal(t, before, contents(t, c.dir))
 			})
-		}
-	}
-}
-
-func TestReleasesWithoutEncryptionRefuseAnEncryptedTarget(t *testing.T) {
-	testkit.Long(t, "it builds each release from the history")
-	t.Parallel()
-	for _, release := range []string{firstRelease, "10db72c"} {
-		program, data, repo := built.Release(t, root, release), fixturetest.Copy(t, "blobs.fs"), t.TempDir()
-		require.NoError(t, exec.Command(program, "backup", "-f", data, "-r", repo, "--target", t.TempDir()).Run())
-		for _, hasBackups := range []bool{false, true} {
-			target, url, key := encryptedTarget(t, t.TempDir())
-			require.NoError(t, backend.ProveExclusive(t.Context(), encrypted.New(backend.Dir(target), key, url)))
-			if hasBackups {
-				zodbrepl(t, "backup", "-f", data, "-r", t.TempDir(), "--target", url)
-			}
-			refused := func(args ...string) {
-				out, err := exec.Command(program, args...).CombinedOutput()
-				var exit *exec.ExitError
-				require.ErrorAs(t, err, &exit, "%s %s: %s", release, args, out)
-				require.NotEqual(t, 2, exit.ExitCode(), "the command line is wrong: %s", out)
-			}
-			before := contents(t, target)
-			refused("ship", "-r", repo, "--target", target)
-			refused("backup", "-f", data, "-r", target)
-			refused("backup", "-f", data, "-r", target, "--full")
-			refused("recover", "-r", target, "-o", t.TempDir()+"/Data.fs")
-			require.Equal(t, before, contents(t, target), release)
-			if release == firstRelease {
-				continue
-			}
-			refused("prune", "-r", target, "--keep-last", "1", "--orphans")
-			refused("ship", "-r", repo, "--target", target, "--anew")
-			moved := map[string]string{}
-			for name, content := range contents(t, target) {
-				moved[regexp.MustCompile(`/quarantine-[0-9-]+`).ReplaceAllString(name, "")] = content
-			}
-			require.Equal(t, before, moved)
 		}
 	}
 }

@@ -143,7 +143,7 @@ func (o outdated) backsUp(mayRemove bool, command ...string) {
 
 func (o outdated) ships() {
 	to := func(target string, options ...string) {
-		if o.leavesAlone(append([]string{"ship", "-r", o.repo, "--target", target}, options...)...).code == 0 {
+		if o.leavesAlone(append([]string{"ship", "-r", o.repo, "--to", target}, options...)...).code == 0 {
 			testkit.RequireSame(o.t, o.newest(), []byte(zodbrepl(o.t, "recover", "--stdout", "-r", target)))
 		}
 		require.Empty(o.t, patchesIn(o.t, target))
@@ -153,7 +153,7 @@ func (o outdated) ships() {
 	to(o.path("behind"))
 	to(mkdir(o.t, o.dir, "all"), "--all")
 	if o.repo != o.path(ownCopy) {
-		o.leavesAlone("ship", "-r", o.path(ownCopy), "--target", o.repo)
+		o.leavesAlone("ship", "-r", o.path(ownCopy), "--to", o.repo)
 	}
 }
 
@@ -202,6 +202,6 @@ func (o outdated) promotes() {
 	require.Contains(o.t, r.stdout, "it is not known whether transactions are missing")
 	o.peer.grow(data, "plain")
 	own := mkdir(o.t, o.dir, "own")
-	require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", own, "--target", o.repo).code)
+	require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", own, "--ship", o.repo).code)
 	require.NotZero(o.t, o.leavesAlone("backup", "-f", data, "-r", o.repo).code)
 }

@@ -71,10 +71,11 @@ func newPackedSite(t *testing.T, p *peer, first string) *packedSite {
 	for _, name := range []string{ownCopy, plainCopy, patchedCopy} {
 		mkdir(t, s.dir, name)
 	}
+	target := s.hostWith(first).targetOption()
 	for _, steps := range []string{"ballast plain", "plain undo"} {
 		s.grow(steps)
 		s.hostWith(first).exits(0, "backup", "-f", s.data, "-r", s.path(ownCopy),
-			"--target", s.path(plainCopy), "--target", s.path(patchedCopy))
+			target, s.path(plainCopy), target, s.path(patchedCopy))
 	}
 	copyTree(t, s.path(patchedCopy), s.path("behind"))
 	s.backUp("pack plain")

@@ -151,7 +151,7 @@ func (n *installed) replicate(standby *installed) {
 	n.t.Helper()
 	for range 2 {
 		tid := n.committed()
-		n.exits(0, n.backupArgs("--target", standby.address)...)
+		n.exits(0, n.shippingArgs(standby)...)
 		standby.reaches(n, tid)
 	}
 }

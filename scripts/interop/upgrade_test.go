@@ -64,14 +64,18 @@ func startUpgrading(t *testing.T, program string, overSFTP bool) upgrading {
 	return upgrading{t, a, b}
 }
 
-// shippingArgs returns the arguments of a backup that ships to another host. Releases before 1.0 know only --ship for
-// that, and those from 2.0 on only --target.
-func (n *installed) shippingArgs(to *installed, more ...string) []string {
-	option := "--target"
-	if !strings.Contains(n.exits(0, "backup", "--help").stdout, option+" ") {
-		option = "--ship"
+// targetOption returns the option that gives backup a target. Releases before 1.0 know only --ship, and those from 2.0
+// on only --target.
+func (n *installed) targetOption() string {
+	if strings.Contains(n.exits(0, "backup", "--help").stdout, "--target ") {
+		return "--target"
 	}
-	return n.backupArgs(append(more, option, to.address)...)
+	return "--ship"
+}
+
+// shippingArgs returns the arguments of a backup that ships to another host.
+func (n *installed) shippingArgs(to *installed, more ...string) []string {
+	return n.backupArgs(append(more, n.targetOption(), to.address)...)
 }
 
 // upgradeStandby upgrades b, which must keep its Data.fs and follow the old master, also across a pack.
