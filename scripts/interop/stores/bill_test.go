@@ -150,7 +150,7 @@ func TestTheHourlyAndDailyJobsMakeTheRequestsOfTheBill(t *testing.T) {
 	}
 	s.run(master, "backup")
 	s.run(standby, "watch", "--once")
-	after(day)
+	after(2*day - time.Duration(time.Now().Hour())*time.Hour) // so that the next hours are of one day
 	after(2 * time.Hour)
 
 	hourly := after(2 * time.Hour)
