@@ -101,7 +101,8 @@ func TestALaterStepHasTheTargetsAndRulesThatTheFileHasNow(t *testing.T) {
 func TestAShipmentWithinAnotherCommandHasTheKeyOfItsDataFS(t *testing.T) {
 	dir := t.TempDir()
 	data := filepath.Join(dir, "Data.fs")
-	s := Site{Environment: Settings{Data: data, Repository: Parse(dir + "/own"), Targets: ParseAll([]string{"/mnt/a"})},
+	s := Site{
+		Environment: Settings{Data: data, Repository: Parse(dir + "/own"), Targets: ParseAll([]string{"/mnt/a"})},
 		File: func() ([]Settings, error) {
 			return []Settings{{Name: "main", Data: data, Key: "/etc/a.key", Repository: Parse(dir + "/other")}}, nil
 		}}
