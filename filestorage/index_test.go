@@ -133,15 +133,21 @@ func TestIndexTakesLittleMemory(t *testing.T) {
 		{"every 1000th oid in any order", many, 18, func(i int) OID { return OID(shuffled[i] * 1000) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			before := heap()
-			x := &Index{}
-			for i := range c.n {
-				x.Set(c.oid(i), int64(i))
+			measure := func() float64 {
+				before := heap()
+				x := &Index{}
+				for i := range c.n {
+					x.Set(c.oid(i), int64(i))
+				}
+				grown := float64(heap()) - float64(before)
+				require.Equal(t, c.n, x.Len())
+				return grown / float64(c.n)
 			}
-			used := float64(heap()-before) / float64(c.n)
+			// The index is the same each time, but the heap is the whole process's: take the median.
+			used := []float64{measure(), measure(), measure()}
+			slices.Sort(used)
 			t.Logf("%.1f bytes an object", used)
-			require.Less(t, used, c.most)
-			require.Equal(t, c.n, x.Len())
+			require.Less(t, used[1], c.most)
 		})
 	}
 	runtime.KeepAlive(shuffled)
