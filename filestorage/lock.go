@@ -206,6 +206,16 @@ func CheckLock(dataPath string) error {
 	return &LockedError{Path: dataPath + lockExt, PID: pid}
 }
 
+// LockPID returns the number in the lock file of the Data.fs at dataPath, 0 for none. That process may have ended.
+func LockPID(dataPath string) int {
+	f, err := durable.Open(dataPath+lockExt, os.O_RDONLY|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return 0
+	}
+	defer f.Close()
+	return readPID(f)
+}
+
 // readPID returns the number that the lock file begins with, 0 for none.
 func readPID(f *os.File) (pid int) {
 	if _, err := fmt.Fscan(io.NewSectionReader(f, 0, 32), &pid); err != nil {

@@ -20,6 +20,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
@@ -51,8 +52,9 @@ a later format: upgrade zodbrepl, or give --ignore-later-formats.
 The service (zodbrepl run) then starts the backups on this host. Without it,
 start them yourself: until then, new commits have no copy.
 
-A ZEO client whose cache is newer than the last transaction refuses to
-connect until its cache file is removed.`,
+The promotion ends with 100 empty transactions, or ZEO's
+invalidation-queue-size. They make each ZEO client drop its cache, which may
+hold commits that are lost.`,
 		Example:    "zodbrepl promote --data /srv/zeo/Data.fs --exec 'systemctl start zeo'",
 		Codes:      []int{3, 4, 5, 6, 75},
 		Usual:      "data exec from most-advanced storage",
@@ -60,7 +62,7 @@ connect until its cache file is removed.`,
 		Is:         app.Hooked | app.Notifies | app.ChangesRole,
 		SelectedBy: "blobs",
 		Unchanged:  noLoss,
-		Settings:   "data from blobs exec drain-limit" + app.PlaceSettings,
+		Settings:   "data from blobs exec drain-limit invalidation-queue-size" + app.PlaceSettings,
 		Options:    func() app.Options { return &promoteOptions{} },
 		Run:        app.EachWithResult(runPromote),
 	}
@@ -95,7 +97,7 @@ func (o *promoteOptions) Flags() []cli.Flag {
 			"on a master whose successor was lost during a handover: the `DIR` of its own repository"),
 		app.TextFlag(&o.exec, "exec", "", "the shell `COMMAND` that starts the ZEO server, run at the end"),
 		app.TimeFlag(&o.wait, "wait", standby.DefaultWait, "wait at most `TIME` for a running watch to exit"),
-		o.DryRunFlag(), o.JSONFlag(), o.VerboseFlag(),
+		o.QueueSizeFlag(), o.DryRunFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 
@@ -118,6 +120,7 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 	if p.Data, err = filepath.Abs(o.Data); err != nil {
 		return nil, err
 	}
+	p.QueueSize = clientcache.QueueSize(p.Data, o.QueueSize)
 	if o.Repository != "" {
 		if p.Repository, err = app.LocalRepository(o.DB.Repository); err != nil {
 			return nil, err
@@ -232,9 +235,7 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 			"missing; make sure that no other host is the master; the next backup or ship from here delivers the "+
 			"promotion\n", r.Undelivered)
 	}
-	plain.Fprintf(w, "clients: a ZEO client that has seen a transaction after %s refuses to connect, or keeps "+
-		"showing the lost data; before they connect to this host, stop the clients of the old master and remove "+
-		"their caches (*.zec); zeo.log of the old master lists its clients\n", r.LastTID)
+	fmt.Fprintln(w, "clients: point them at this host, and restart them; they drop their caches by themselves")
 	render.PrintFormerClients(w, r)
 }
 

@@ -54,7 +54,8 @@ func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, f
 	cmd := exec.CommandContext(ctx, "/proc/self/exe", "promote", "--json", "--data", p.Data,
 		"--from", site.Absolute(from.String()), "--before=", "--after=", "--drain-limit", p.DrainLimit.String(),
 		"--wait", p.Wait.String(), fmt.Sprint("--most-advanced=", p.MostAdvanced), fmt.Sprint("--dry-run=", p.DryRun),
-		fmt.Sprint("--ignore-later-formats=", p.IgnoreLaterFormats))
+		fmt.Sprint("--ignore-later-formats=", p.IgnoreLaterFormats),
+		fmt.Sprint("--invalidation-queue-size=", p.QueueSize))
 	if p.Blobs != "" {
 		cmd.Args = append(cmd.Args, "--blobs", site.Absolute(p.Blobs))
 	}

@@ -84,7 +84,7 @@ or if its blob directory is lost.`,
 		Use:       site.Examines | site.Decrypts,
 		Is:        app.Portable | app.Hooked | app.Recovers | app.ReadsOne,
 		Unchanged: "the repository is unchanged, and no transaction of an existing output was lost",
-		Settings:  "repository no-blobs jobs" + app.PlaceSettings,
+		Settings:  "repository no-blobs jobs invalidation-queue-size" + app.PlaceSettings,
 		Unused: []app.Unused{{Options: "at stdout discard unverified",
 			Why:  "cannot be used with --if-missing, which writes the newest state to a new file",
 			When: func(v *app.Values) bool { return v.IsOn("if-missing") }},
@@ -132,7 +132,7 @@ func (o *recoverOptions) Flags() []cli.Flag {
 			"file system of the repository. They are not read, and damage to a blob then also damages its backup"),
 		o.DryRunFlag(),
 		app.BoolFlag(&o.stdout, "stdout", "write the Data.fs to standard output"),
-		o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
+		o.QueueSizeFlag(), o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 

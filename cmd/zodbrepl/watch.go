@@ -20,6 +20,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify/hook"
 	"zodbrepl/internal/text/plain"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
@@ -75,7 +76,8 @@ the repository, of its status, and, for the watchdog, of its progress.`,
 		Unchanged:  noLoss,
 		Grace:      16, // it writes the index
 		Settings: "data from blobs no-blobs blob-grace master-address:refuse-if-address accept-handover exec " +
-			"interval http zeo zeo-blobs max-lag" + app.PlaceSettings + app.HTTPSettings + app.ZEOSettings,
+			"interval http zeo zeo-blobs max-lag invalidation-queue-size" + app.PlaceSettings + app.HTTPSettings +
+			app.ZEOSettings,
 		Unused: []app.Unused{
 			{Options: app.ForZEO + " zeo-blobs", Why: "requires --zeo", When: app.Without("zeo")},
 			{Options: app.ForHTTP, Why: "requires --http", When: app.Without("http")},
@@ -115,7 +117,7 @@ func (o *watchOptions) Flags() []cli.Flag {
 		app.BoolFlag(&o.noBlobs, "no-blobs", "do not copy blobs: another tool copies them"),
 		app.TimeFlag(&o.blobGrace, "blob-grace", standby.DefaultBlobGrace,
 			"keep a blob for `TIME` after a pack on the master has removed it"),
-		o.JSONFlag(), o.VerboseFlag(),
+		o.QueueSizeFlag(), o.JSONFlag(), o.VerboseFlag(),
 	), o.HTTPFlags("",
 		"serve the status page, /healthz, /role and /metrics at `HOST:PORT`; without HOST on the loopback interface "+
 			"only",
@@ -219,6 +221,7 @@ func (o *watchOptions) replayOptions() (w standby.WatchOptions, err error) {
 		w.Blobs.Store = w.Hint
 	}
 	w.Data, err = filepath.Abs(o.Data)
+	w.QueueSize = clientcache.QueueSize(w.Data, o.QueueSize)
 	return w, err
 }
 

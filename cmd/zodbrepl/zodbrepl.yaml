@@ -121,6 +121,8 @@ keep:
 # The command that starts ZEO when this host becomes the master.
 # exec: systemctl start zeo
 # drain-limit: 2m
+# As in zeo.conf, if it is above 100 there.
+# invalidation-queue-size: 1000
 
 # Hooks: your own shell commands before and after an operation. If a before hook fails, the operation does not run.
 # before-backup: mountpoint -q /mnt/zodb

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/node"
 )
 
@@ -31,6 +32,7 @@ type follower struct {
 	// These fields never change; followerOptions describes them.
 	data         string
 	src          backend.Place
+	queueSize    int
 	spool        int
 	accepts      bool
 	promoting    bool
@@ -62,6 +64,8 @@ type followerOptions struct {
 	observer Observer
 	logger   *slog.Logger
 	now      func() time.Time
+
+	queueSize int // PromoteOptions.QueueSize
 
 	// For a watch:
 	spool         int  // WatchOptions.Spool
@@ -105,6 +109,7 @@ func newFollower(o followerOptions) *follower {
 
 		data:         o.data,
 		src:          o.src,
+		queueSize:    o.queueSize,
 		spool:        cmp.Or(o.spool, defaultSpool),
 		accepts:      o.accepts,
 		promoting:    o.promoting,
@@ -197,9 +202,16 @@ func (s *follower) readState(ctx context.Context) error {
 
 // hasBegun reports whether the log has the entry with which this node begins its epoch: a promotion died before the
 // state had its end. The node is the master since then, and what its server has committed is no divergence.
+// Without a log that can be read, the empty transactions of that promotion show the same.
 func (s *follower) hasBegun(ctx context.Context) bool {
 	p := s.state.current.Promoting
-	if s.src == nil || p == nil || p.Entry == nil {
+	if p == nil || p.Entry == nil {
+		return false
+	}
+	if clientcache.HasOnlyEmptyEnd(ctx, s.data, s.state.current.Applied.Position) {
+		return true
+	}
+	if s.src == nil {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.patience, 24*time.Hour))

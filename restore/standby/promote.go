@@ -55,6 +55,8 @@ type PromoteOptions struct {
 	Wait time.Duration
 	// BlobLimit bounds the look for missing blobs at the end; 0 is DefaultBlobLimit.
 	BlobLimit time.Duration
+	// QueueSize is the number of empty transactions that a promoted standby gets: see clientcache.QueueSize.
+	QueueSize int
 	Version   string           // of the program, for the entries
 	Log       *slog.Logger     // nil: discarded
 	Now       func() time.Time // nil: time.Now
@@ -202,6 +204,7 @@ func (o PromoteOptions) newPromotion() *promotion {
 		observer:     unobserved{},
 		logger:       o.Log,
 		now:          o.Now,
+		queueSize:    o.QueueSize,
 		promoting:    true,
 		givesUp:      o.NoDrain,
 		ignoresLater: o.IgnoreLaterFormats,

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/node"
 )
 
@@ -22,6 +23,7 @@ import (
 //	closed      the epoch has ended in the log, by closed or taken: nothing follows there any more
 //	entry kept  the state has the bytes of the promoted entry, and nothing more is applied
 //	begun       the log has the promoted entry: this node is the master, though its state does not say so yet
+//	expiring    Data.fs has some of its empty transactions, or with "expired" all: see clientcache.Expire
 //	promoted    the state says so. If it was a watch, the next one starts the ZEO server
 //
 // A promotion may be continued in another repository, whose newest epoch is a different one. Until its entry is kept,
@@ -169,6 +171,11 @@ func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report
 			return s.state.unwritable(err)
 		}
 	}
+	if st.Role == node.Standby && !p.Handover {
+		if err := s.expireCaches(ctx, p); err != nil {
+			return err
+		}
+	}
 	st.Zeros = append(slices.Clip(st.Led()), e)
 	st.Role = node.Promoted
 	st.Applied.Entry = e.Ref()
@@ -181,6 +188,23 @@ func (s *follower) recordPromoted(ctx context.Context, v history.Verdict, report
 	}
 	crashpoint.At(ctx, "promoted")
 	return nil
+}
+
+// expireCaches makes ZEO clients drop their caches: the old master may have had commits that never arrived. It comes
+// before the state says "promoted", after which a cluster manager starts the server without another promotion.
+func (s *follower) expireCaches(ctx context.Context, report node.PromotionReport) error {
+	if s.queueSize == 0 {
+		return nil
+	}
+	o := clientcache.Options{From: report.Position, Count: s.queueSize}
+	if report.Newest != nil {
+		o.Lost = report.Newest.LastTID
+	}
+	for _, m := range report.Missing {
+		o.Lost = max(o.Lost, m.LastTID)
+	}
+	s.local.ownTail = true
+	return clientcache.Expire(ctx, s.data, o)
 }
 
 // recordStandby ends a promotion that another host has won, or an offer that was withdrawn.

@@ -42,7 +42,9 @@ type WatchOptions struct {
 	// unless "", to start ZEO.
 	AcceptHandover bool
 	Exec           string
-	Blobs          BlobOptions
+	// QueueSize is PromoteOptions.QueueSize, for a promotion that died and that the watch finishes.
+	QueueSize int
+	Blobs     BlobOptions
 	// BeforeReplay is called before increments are applied; an error prevents it until the next poll. nil: nobody is
 	// asked. What a journal brings does not wait for it.
 	BeforeReplay func(context.Context) error
@@ -190,6 +192,7 @@ func (w *watcher) newFollower() *follower {
 		observer:      w.Observer,
 		logger:        w.Log,
 		now:           w.Now,
+		queueSize:     w.QueueSize,
 		spool:         w.Spool,
 		accepts:       w.AcceptHandover,
 		blobs:         w.Blobs,

@@ -123,7 +123,7 @@ type Options interface {
 type Common struct {
 	Data, Repository, From, Blobs string
 	DryRun, PruneTargets          bool
-	Jobs, parallel                int
+	Jobs, parallel, QueueSize     int
 	Storage, ConfigPath, NodeName string
 	Key, TimeZone                 string
 

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/internal/sys/timezone"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/transport"
 )
 
@@ -155,6 +156,13 @@ func (c *Common) JobsFlag() cli.Flag {
 		"use at most `N` parallel workers, each with a few MiB of memory; by default one for each core")
 }
 
+// QueueSizeFlag is for the commands that have the setting invalidation-queue-size. See clientcache.QueueSize.
+func (c *Common) QueueSizeFlag() cli.Flag {
+	return IntFlag(&c.QueueSize, "invalidation-queue-size", 0,
+		"the `N` of this key in zeo.conf, if that is above 100 and the file is not in the project of Data.fs: so "+
+			"many empty transactions make ZEO clients drop their caches after a failover or a rollback")
+}
+
 // checkShared returns an error for a value of a shared option that its flag accepts and no command can use.
 func (c *Common) checkShared() error {
 	if c.Given["jobs"] && c.Jobs < 1 {
@@ -174,6 +182,10 @@ func (c *Common) checkShared() error {
 		if _, err := timezone.Load(c.TimeZone); err != nil {
 			return fault.New(fault.Usage, "%s: --time-zone", c.Command).Because(err)
 		}
+	}
+	if c.QueueSize < 0 || c.QueueSize > clientcache.MaxQueueSize {
+		return fault.New(fault.Usage, "--invalidation-queue-size %d: give the number in zeo.conf, at most %d",
+			c.QueueSize, clientcache.MaxQueueSize)
 	}
 	if c.Given["parallel"] && c.parallel < 1 {
 		return fault.New(fault.Usage, "--parallel %d: give 1 or more", c.parallel)

@@ -29,7 +29,7 @@ var OptionGroups = []group{
 	{"Monitoring limits", "max-age max-lag max-quiet max-drill-age max-verify-age " +
 		"max-audit-age max-copy-verify-age min-free min-free-for"},
 	{"HTTP", "http refresh " + ForHTTP},
-	{"ZEO clients", "zeo zeo-blobs " + ForZEO},
+	{"ZEO clients", "zeo zeo-blobs invalidation-queue-size " + ForZEO},
 	{"Resources", "jobs nice limit-rate"},
 	{"Hooks and notifications", "before after before-replay after-replay after-promote on-failure webhook notify " +
 		"ping hook-timeout"},

@@ -29,7 +29,7 @@ const (
 	PlaceSettings = " key limit-rate ssh-command accept-new-host-key log-format log-level"
 	HTTPSettings  = " http-names:http-name http-users tls-cert tls-key"
 	LimitSettings = " max-lag max-age max-drill-age max-verify-age " +
-		"max-audit-age max-copy-verify-age min-free min-free-for"
+		"max-audit-age max-copy-verify-age min-free min-free-for invalidation-queue-size"
 	ZEOSettings = " zeo-storage zeo-cert zeo-key zeo-clients"
 )
 
@@ -83,6 +83,7 @@ var plainSettings = []Setting{
 	{"min-free", isSize},
 	{"min-free-for", isAge},
 	{"drain-limit", nil},
+	{"invalidation-queue-size", nil},
 	{"increment-every", nil},
 	{"increment-size", isSize},
 	{"durable-every", nil},

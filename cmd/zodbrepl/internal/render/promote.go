@@ -42,7 +42,7 @@ func PrintUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, r
 	PrintBlobCheck(w, r)
 	PrintFormerClients(w, r)
 	steps := []string{"stop ZEO on " + old + ", if it still runs",
-		"stop the ZEO clients, and remove their caches (*.zec)",
+		"stop the ZEO clients, and point them at this host",
 		"start ZEO here, unless --exec has done so, and then the clients"}
 	if startBackups != "" {
 		steps = append(steps, startBackups)
