@@ -139,9 +139,10 @@ func (j *job) problem() service.Problem {
 	return cmp.Or(running, j.failure)
 }
 
-// isWell reports whether the command for the state runs, and has caught up.
+// isWell reports whether the command of the role runs, and has caught up. The watch that starts the ZEO server of a
+// new master is not that command: the repository has no backup yet.
 func (j *job) isWell(st node.State) bool {
-	return j.child != nil && j.name == j.nameFor(st) && j.child.latest().isWell
+	return j.child != nil && (j.name == Watch) == (st.Role == node.Standby) && j.child.latest().isWell
 }
 
 // status describes the job in a line.

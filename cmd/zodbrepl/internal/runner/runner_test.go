@@ -134,3 +134,23 @@ func TestAJobThatHangsIsKilled(t *testing.T) {
 	require.True(t, hanging.hasEnded())
 	require.Contains(t, j.problem().Text, "made no progress")
 }
+
+func TestNoExaminationOfANewMasterBeginsBeforeItsFirstBackup(t *testing.T) {
+	standby, unserved := node.State{Role: node.Standby}, node.State{Role: node.Promoted, Unserved: true}
+	for name, c := range map[string]struct {
+		job    string
+		st     node.State
+		begins bool
+	}{
+		"a standby that has caught up":          {Watch, standby, true},
+		"watch starts the server of the master": {Watch, unserved, false},
+		"watch has not noticed the promotion":   {Watch, node.State{Role: node.Promoted}, false},
+		"the backup of a master":                {Backup, node.State{Role: node.Promoted}, true},
+		"the same, without a server":            {Backup, unserved, true},
+		"the backup of a former master":         {Backup, standby, false},
+	} {
+		j := job{name: c.job, child: &child{}}
+		j.child.news.isWell = true
+		require.Equal(t, c.begins, j.isWell(c.st), name)
+	}
+}
