@@ -226,7 +226,7 @@ func TestAPackDoesNotExplainAJournalThatTheHistoryHasLeft(t *testing.T) {
 			_, err := Ship(t.Context(), o)
 			require.NoError(t, err)
 			if c.isTidied {
-				left := repository.LeftJournals{Data: m.g.Path(), Log: slog.New(slog.DiscardHandler)}
+				left := repository.LeftJournals{Data: m.g.Path(), Own: m.repo, Log: slog.New(slog.DiscardHandler)}
 				require.NoError(t, left.Settle(t.Context(), backend.Dir(dir), 2, []history.Name{first.Entry.Name}))
 			}
 
@@ -236,5 +236,80 @@ func TestAPackDoesNotExplainAJournalThatTheHistoryHasLeft(t *testing.T) {
 				require.Equal(t, had, kept)
 			}
 		})
+	}
+}
+
+// Only the journal of a target has a commit, whose object is written again.
+func TestAJournalIsRemovedOnlyForAPackThatHasRemovedItsCommit(t *testing.T) {
+	save := func(m *master) {
+		m.now = m.now.Add(time.Minute)
+		_, err := incremental.Backup(m.t.Context(), incremental.BackupOptions{Data: m.g.Path(), Repository: m.repo,
+			Now: func() time.Time { return m.now }})
+		require.NoError(m.t, err)
+	}
+	forgetOld := func(m *master) { require.NoError(m.t, os.Remove(m.g.Path()+".old")) }
+	for name, c := range map[string]struct {
+		change func(m *master, snapshot int64)
+		want   error
+		isKept bool
+	}{
+		"the only pack is older than the snapshot": {change: func(m *master, snapshot int64) {
+			m.goBack(snapshot)
+			m.write(1000)
+		}, want: repository.ErrWentBack},
+		"Data.fs.old has the commit": {change: func(m *master, _ int64) {
+			m.write(1000)
+			m.pack()
+		}},
+		"an increment has the commit": {change: func(m *master, _ int64) {
+			m.write(1000)
+			save(m)
+			m.pack()
+			forgetOld(m)
+		}},
+		"nothing shows that the pack has found the commit": {change: func(m *master, snapshot int64) {
+			m.goBack(snapshot)
+			m.write(1000)
+			m.pack()
+			forgetOld(m)
+		}, isKept: true},
+	} {
+		for _, by := range []string{"ship", "a live backup"} {
+			t.Run(name+"/"+by, func(t *testing.T) {
+				m, dir := newMaster(t), t.TempDir()
+				m.write(1000)
+				m.write(1000, 1001)
+				m.pack()
+				forgetOld(m)
+				save(m)
+				m.ship(dir)
+				snapshot := m.g.Size()
+				m.write(1000)
+				file := m.commitLive(dir, 0)
+				had := tree(t, dir)[file]
+				m.now = m.now.Add(time.Hour)
+				c.change(m, snapshot)
+				save(m)
+
+				var log bytes.Buffer
+				o := m.to(dir)
+				o.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+				var err error
+				if by == "ship" {
+					_, err = Ship(t.Context(), o)
+				} else {
+					of, _ := history.ParseName(filepath.Base(file))
+					left := repository.LeftJournals{Data: m.g.Path(), Own: m.repo, Log: o.Log}
+					err = left.Settle(t.Context(), backend.Dir(dir), 1, []history.Name{of})
+				}
+				require.ErrorIs(t, err, c.want)
+				require.Empty(t, log.String())
+				kept, isKept := tree(t, dir)[file+durable.QuarantineSuffix]
+				require.Equal(t, c.isKept, isKept)
+				if isKept {
+					require.Equal(t, had, kept)
+				}
+			})
+		}
 	}
 }

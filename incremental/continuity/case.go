@@ -193,7 +193,7 @@ func (c *Case) seekAny(ctx context.Context) Presence {
 // isMarkedAnew reports whether the file has a later mark than the backup, or a pack has left the backed-up file as
 // Data.fs.old. It reads the headers after the last mark.
 func (c *Case) isMarkedAnew(ctx context.Context) (bool, error) {
-	last, err := lastMarked(ctx, c.File)
+	last, err := repository.LastMarked(ctx, c.File)
 	if err != nil || last.TID == 0 {
 		return false, err
 	}

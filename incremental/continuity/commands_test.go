@@ -66,6 +66,15 @@ func (s site) put(data []byte) {
 	require.NoError(s.T, err)
 }
 
+// returnAfterPack packs and backs up, commits and saves one more transaction, and puts the packed file back.
+func (s site) returnAfterPack(save func()) {
+	s.pack(s.G.LastTID(), false)
+	s.Step(0)
+	s.write(1)
+	save()
+	s.put(s.withoutLast(1))
+}
+
 // withoutLast returns Data.fs without its last n transactions.
 func (s site) withoutLast(n int) []byte {
 	data := restoretest.Read(s.T.(*testing.T), s.G.Path())
@@ -145,6 +154,18 @@ func TestAllCommandsGiveTheSameAnswer(t *testing.T) {
 			backedUp := restoretest.Read(s.T.(*testing.T), s.G.Path())
 			hidden(s, earlier)
 			require.NoError(s.T, os.WriteFile(s.G.Path()+".old", backedUp, 0o644))
+		}, continuity.RolledBack, 0},
+		{"the same, and the objects are written again after the pack", func(s site, earlier []byte) {
+			hidden(s, earlier)
+			s.write(0, 1, 2)
+		}, continuity.RolledBack, 0},
+		{"a return to a snapshot that was taken after a pack", func(s site, _ []byte) {
+			s.returnAfterPack(func() {
+				s.Step(0)
+				_, err := s.Watch()
+				require.NoError(s.T, err)
+			})
+			s.write(1)
 		}, continuity.RolledBack, 0},
 		{"a pack that has lost its end, with the root", func(s site, _ []byte) {
 			s.pack(s.G.LastTID(), true)
@@ -239,10 +260,13 @@ func TestAllCommandsGiveTheSameAnswer(t *testing.T) {
 
 // Each file has the marks of a pack where transactions are missing, and there is no Data.fs.old.
 func TestMarksHideNoLoss(t *testing.T) {
-	journal := func(s site) {
-		s.write(1)
+	save := func(s site) {
 		_, _, ok := restoretest.WriteJournal(s.T, s.Repo, s.G.Path(), "", s.Repo)
 		require.True(s.T, ok)
+	}
+	journal := func(s site) {
+		s.write(1)
+		save(s)
 	}
 	for name, c := range map[string]struct {
 		change func(s site)
@@ -258,6 +282,15 @@ func TestMarksHideNoLoss(t *testing.T) {
 			s.put(s.withoutLast(1))
 			s.write(0)
 			s.pack(s.G.LastTID(), false)
+		}, continuity.RolledBack},
+		"a snapshot from after a pack is missing the journal": {func(s site) {
+			s.write(0)
+			s.returnAfterPack(func() { save(s) })
+		}, continuity.RolledBack},
+		"the same, and the site has written the object again": {func(s site) {
+			s.write(0)
+			s.returnAfterPack(func() { save(s) })
+			s.write(1)
 		}, continuity.RolledBack},
 		"a packed file has lost its end, with all objects that have changed since": {func(s site) {
 			s.write(0, 3)

@@ -11,23 +11,6 @@ import (
 // A pack leaves no mark of its own time. So the transactions that are missing after the last marked one were garbage
 // altogether, or the packed file has lost its end: ZODB does not sync it. The objects that remain show which.
 
-// lastMarked returns the zero Transaction for a file that was never packed. It reads the headers after the result.
-func lastMarked(ctx context.Context, f *filestorage.File) (none filestorage.Transaction, _ error) {
-	ext, err := f.LastCommit(ctx)
-	if err != nil || ext.End == filestorage.MagicSize {
-		return none, err
-	}
-	if first, err := f.TransactionAt(filestorage.MagicSize); first.Status != filestorage.StatusPacked {
-		return none, err
-	}
-	for t, err := range f.Backwards(ext.End) {
-		if err != nil || t.Status == filestorage.StatusPacked {
-			return t, err
-		}
-	}
-	return none, nil
-}
-
 // noteGarbage notes a record of a transaction that is missing after the last mark.
 func (s *surveyor) noteGarbage(r filestorage.Record) {
 	if r.DataLen == 0 && r.Back == 0 {

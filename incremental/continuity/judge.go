@@ -116,6 +116,10 @@ func Judge(e Evidence) Verdict {
 		return Verdict{Relation: RolledBack, Lost: e.Newest.TID}
 	case e.IsBroken && (e.Newest.Is == 0 || e.Refused.TID != 0):
 		return Verdict{}
+	case e.HasEnd && e.Newest.Is == Packable && !e.IsBroken && e.lacks(ProbeChain): // the marks may be older
+		return Verdict{Needs: ProbeChain}
+	case e.HasEnd && e.Chain.Lost != 0:
+		return Verdict{Relation: RolledBack, Lost: e.Chain.Lost}
 	case e.HasEnd && e.Bytes != Unlike:
 		return e.unlessDamaged(Continues)
 	case e.HasEnd, e.IsDescent && e.Newest.Is == Present:

@@ -25,8 +25,9 @@ type surveyor struct {
 	merge    *repository.Survey
 	mark     filestorage.TID        // the last transaction that was marked when it was backed up
 	suspects repository.RevisionSet // of removed transactions
+	index    *filestorage.Index     // of the file; it saves the pass that looks for the suspects
 
-	last    filestorage.Transaction // see lastMarked; it is looked for when a transaction is missing
+	last    filestorage.Transaction // the last marked one; it is looked for when a transaction is missing
 	garbage filestorage.Index       // see noteGarbage; tids in place of positions
 }
 
@@ -48,7 +49,7 @@ func (s *surveyor) transaction(ctx context.Context, t filestorage.TxnHeader) (bo
 		s.Lost = t.TID
 	default:
 		if s.Removed == 0 {
-			s.last, err = lastMarked(ctx, s.c.File)
+			s.last, err = repository.LastMarked(ctx, s.c.File)
 		}
 		s.Removed, s.IsRepacked = cmp.Or(s.Removed, t.TID), s.IsRepacked || !isMarked
 	}
@@ -60,9 +61,9 @@ func (s *surveyor) removed(ctx context.Context, r filestorage.Record) error {
 	if r.TID > s.last.TID {
 		s.noteGarbage(r)
 	}
-	if s.c.Index == nil {
+	if s.index == nil {
 		s.suspects.Add(r)
-	} else if s.merge.IsOutdated(r.OID, s.c.Index) {
+	} else if s.merge.IsOutdated(r.OID, s.index) {
 		s.Lost = r.TID
 	}
 	if s.suspects.Len() < maxSuspects {
@@ -71,7 +72,7 @@ func (s *surveyor) removed(ctx context.Context, r filestorage.Record) error {
 	return s.findOutdated(ctx)
 }
 
-// findOutdated sets Lost if the current revision of a suspect is older than its removed one, and forgets the suspects.
+// findOutdated sets Lost if the pack has kept an older revision of a suspect than the removed one, and forgets the suspects.
 func (s *surveyor) findOutdated(ctx context.Context) (err error) {
 	if s.Lost == 0 {
 		s.Lost, err = s.suspects.FirstLost(ctx, s.c.File)
@@ -131,6 +132,12 @@ func (s *surveyor) walk(ctx context.Context, earlier *filestorage.File, to int64
 func (c *Case) surveyEarlier(ctx context.Context) (Survey, error) {
 	s := c.newSurveyor()
 	defer s.merge.Close()
+	// A rollback loses the last transaction. Then the index is not enough: later commits may hide older revisions.
+	if last, err := c.seekAmong(ctx, c.End.LastTID); err != nil {
+		return Survey{}, err
+	} else if last == Present {
+		s.index = c.Index
+	}
 	end, err := s.walk(ctx, c.Earlier, c.End.Position, true)
 	if name := c.Earlier.Name(); err == nil && s.Lost == 0 && end < c.End.Position {
 		err = fault.New(fault.Corrupt, "%s cannot be compared with the full backup: its transactions after "+

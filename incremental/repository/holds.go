@@ -15,6 +15,8 @@ import (
 type Held struct {
 	Epoch    int // of the increment, or of the entry behind which the journal has it
 	Timeline history.Timeline
+
+	isInJournal bool
 }
 
 // FindTransaction finds a transaction in the history of a repository, and in its journal. ok is false if neither has
@@ -46,6 +48,7 @@ func findTransaction(ctx context.Context, src backend.Source, after history.Name
 		return held, false, err
 	} else if held.Epoch = past.Head.Epoch; !inc.Empty() {
 		if has, err := inc.Has(ctx, src, tid); has || err != nil {
+			held.isInJournal = has
 			return held, has, err
 		}
 	}

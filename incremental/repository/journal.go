@@ -245,7 +245,7 @@ func KeepsBefore(ctx context.Context, data *filestorage.File, end int64, tid fil
 		case t.TID == tid:
 			return true, false, nil
 		case t.Status == filestorage.StatusPacked:
-			return false, !lostBefore(ctx, data.Name()+".old", t.TID, tid), nil
+			return false, searchOld(ctx, data.Name()+".old", t.TID, tid) != missingInOld, nil
 		case t.TID < tid:
 			return false, false, nil
 		}
@@ -253,20 +253,51 @@ func KeepsBefore(ctx context.Context, data *filestorage.File, end int64, tid fil
 	return false, false, nil
 }
 
-// lostBefore reports whether a transaction was missing already when the pack began that marked another one last.
-// FileStorage keeps the file that it has packed as Data.fs.old, until the next pack begins. A file there that does not
-// have the marked transaction is of an earlier time, and proves nothing.
-func lostBefore(ctx context.Context, old string, marked, tid filestorage.TID) bool {
+// oldPresence is what Data.fs.old shows of a transaction.
+type oldPresence int
+
+const (
+	unknownInOld oldPresence = iota
+	presentInOld
+	missingInOld // no pack has removed it
+)
+
+// searchOld looks for a transaction in the file that the pack has read which marked another one last. FileStorage
+// keeps that file as Data.fs.old, until the next pack begins. A file there that does not have the marked transaction
+// is of an earlier time, and proves nothing.
+func searchOld(ctx context.Context, old string, marked, tid filestorage.TID) oldPresence {
 	data, closer, err := filestorage.Open(old)
 	if err != nil {
-		return false
+		return unknownInOld
 	}
 	defer closer.Close()
 	if has, _, err := Keeps(ctx, data, marked); err != nil || !has {
-		return false
+		return unknownInOld
 	}
-	has, packed, err := Keeps(ctx, data, tid)
-	return err == nil && !has && !packed
+	switch has, packed, err := Keeps(ctx, data, tid); {
+	case err != nil || packed:
+		return unknownInOld
+	case has:
+		return presentInOld
+	}
+	return missingInOld
+}
+
+// LastMarked returns the zero Transaction for a file that was never packed. It reads the headers after the result.
+func LastMarked(ctx context.Context, f *filestorage.File) (none filestorage.Transaction, _ error) {
+	ext, err := f.LastCommit(ctx)
+	if err != nil || ext.End == filestorage.MagicSize {
+		return none, err
+	}
+	if first, err := f.TransactionAt(filestorage.MagicSize); first.Status != filestorage.StatusPacked {
+		return none, err
+	}
+	for t, err := range f.Backwards(ext.End) {
+		if err != nil || t.Status == filestorage.StatusPacked {
+			return t, err
+		}
+	}
+	return none, nil
 }
 
 // readJournal returns where the journal behind an entry begins, and what it and those that continue it have. It is

@@ -24,8 +24,10 @@ type LeftJournals struct {
 	Blobs string // its blob directory, for what a person is told; "": it is not known
 	// Repository is the one whose increments come next: it may have what Data.fs has lost. nil: Data.fs comes next.
 	Repository backend.Source
-	Replaced   bool // what comes next may lack transactions, although no pack explains it
-	Log        *slog.Logger
+	// Own is the master's repository, if Data.fs comes next: it may have what a pack has removed. It may be nil.
+	Own      backend.Source
+	Replaced bool // what comes next may lack transactions, although no pack explains it
+	Log      *slog.Logger
 }
 
 // Before settles the journals that continue the head of a place's log, before the next entry is created there. Usually
@@ -62,11 +64,12 @@ func (l LeftJournals) Before(ctx context.Context, p backend.Place, head history.
 	}))
 }
 
-// Settle looks at the journals behind some entries. What comes next has what they brought, with three exceptions:
+// Settle looks at the journals behind some entries. What comes next has what they brought, with four exceptions:
 //
 //   - The master was put back to an older copy. That is refused, as ErrWentBack, unless Replaced is set.
 //   - The journal is of an earlier epoch: its master went on after this host was promoted.
 //   - The journal is damaged, so that its last transaction is not known.
+//   - A pack has probably removed that transaction, but neither Data.fs.old nor an increment has it.
 //
 // No other copy may be left of those transactions. So such a journal is renamed, or marked if it is in segments,
 // and never removed.
@@ -85,17 +88,17 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 	}
 	for _, of := range behind {
 		end, err := confirmedJournalEnd(ctx, p, of)
-		last, lost := end.last, false
+		last, fate := end.last, isObsolete
 		if err == nil && last != 0 {
-			lost, err = l.lost(ctx, data, p, epoch, of, last)
+			fate, err = l.fate(ctx, data, p, epoch, of, last)
 		}
-		if err == nil && !lost && end.isDamaged {
-			err = l.keepDamaged(ctx, p, of)
+		if err == nil && fate != isLost && (end.isDamaged || fate == isProbablyPacked) {
+			err = l.keepInDoubt(ctx, p, of, end)
 		}
 		if err != nil {
 			return err
 		}
-		if !lost || hasSegments(p) && isInNextDelta(ctx, p, of, last) {
+		if fate != isLost || hasSegments(p) && isInNextDelta(ctx, p, of, last) {
 			continue
 		}
 		if of.Epoch == epoch && !l.Replaced {
@@ -123,9 +126,9 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 	return nil
 }
 
-// keepDamaged takes a journal out of the history whose readable transactions come next, and whose others are unknown.
+// keepInDoubt takes a journal out of the history that is not known to have a lost transaction, nor to have none.
 // Without a Log, the caller only asks whether transactions are lost, and writes nothing there.
-func (l LeftJournals) keepDamaged(ctx context.Context, p backend.Place, of history.Name) (err error) {
+func (l LeftJournals) keepInDoubt(ctx context.Context, p backend.Place, of history.Name, end journalEnd) (err error) {
 	file := journal.Name(of)
 	switch {
 	case l.Log == nil:
@@ -135,7 +138,12 @@ func (l LeftJournals) keepDamaged(ctx context.Context, p backend.Place, of histo
 	default:
 		file, err = putAside(ctx, p, file)
 	}
-	if err == nil {
+	switch {
+	case err != nil:
+	case !end.isDamaged:
+		l.Log.Info("a pack has probably removed the last transaction of a journal: the journal was set aside",
+			"repository", p, "file", file, "tid", end.last)
+	default:
 		l.Log.Warn("a damaged journal may have transactions that are not in Data.fs: the journal was set aside",
 			"repository", p, "file", file, "next", "if the site is missing no commit, remove the journal")
 	}
@@ -166,72 +174,6 @@ func (l LeftJournals) open(ctx context.Context) (*filestorage.File, io.Closer, e
 		f.Close()
 	}
 	return data, f, err
-}
-
-// lost reports whether what comes next lacks the last transaction of a journal, and no pack explains it. data may be
-// nil. epoch is that of the place.
-func (l LeftJournals) lost(ctx context.Context, data *filestorage.File, p backend.Source, epoch int, of history.Name,
-	tid filestorage.TID) (bool, error) {
-	if data != nil {
-		has, packed, err := Keeps(ctx, data, tid)
-		if packed && !isInNextDelta(ctx, p, of, tid) {
-			packed, err = l.mayBePacked(ctx, p, epoch, of, tid)
-			if packed {
-				packed, err = packExplains(ctx, data, p, of)
-			}
-		}
-		if err != nil || has || packed {
-			return false, err
-		}
-	}
-	if l.Repository == nil || l.Replaced {
-		return true, nil
-	}
-	_, has, err := FindTransaction(ctx, l.Repository, tid)
-	return !has, err
-}
-
-// mayBePacked reports whether the history is known to have gone on with the last transaction of a journal, so that a
-// pack may have removed it. A promotion may have left it behind, and Replaced announces a rollback.
-func (l LeftJournals) mayBePacked(ctx context.Context, p backend.Source, epoch int, of history.Name,
-	tid filestorage.TID) (bool, error) {
-	switch {
-	case l.Replaced:
-		return false, nil
-	case l.Repository != nil: // it has a promotion before the place does
-		p = l.Repository
-	case of.Epoch == epoch:
-		return true, nil
-	}
-
-	log := ReadLog(p)
-	sight := log.Sight(ctx, history.Line{}, history.Hint{})
-	head := sight.Line().At
-	if sight.Err != nil || head.Epoch < epoch {
-		return false, sight.Err
-	}
-	zeros, err := log.Zeros(ctx, head)
-	return err == nil && history.LeftBehind(zeros, of.Epoch, tid) == nil, err
-}
-
-// packExplains reports whether no object of a journal has an older revision in Data.fs. Where damage or writer.key
-// prevents that comparison, the marks of the pack are all the evidence that there is.
-func packExplains(ctx context.Context, data *filestorage.File, p backend.Source, of history.Name) (bool, error) {
-	j, err := readFrames(ctx, p, of)
-	var known RevisionSet
-	for i := 0; i < len(j.frames) && err == nil; i++ {
-		scan := filestorage.NewChecker(journal.Name(of), j.frames[i].Start)
-		scan.OnRecord = func(r filestorage.Record, _ []byte) error { known.Add(r); return nil }
-		_, err = scan.Write(j.frames[i].Raw)
-	}
-	var lost filestorage.TID
-	if err == nil {
-		lost, err = known.FirstLost(ctx, data)
-	}
-	if errors.Is(err, backend.ErrSealed) {
-		err = nil
-	}
-	return lost == 0, unlessUnusable(err)
 }
 
 func (l LeftJournals) refusal(p backend.Place, lost filestorage.TID) error {

@@ -65,7 +65,8 @@ func (m *master) mayReplace(ctx context.Context, p backend.Place, entry history.
 }
 
 func (m *master) left() repository.LeftJournals {
-	return repository.LeftJournals{Data: m.Data, Blobs: m.Blobs.Directory, Replaced: m.Replaced, Log: m.Log}
+	return repository.LeftJournals{Data: m.Data, Blobs: m.Blobs.Directory, Own: m.Repository, Replaced: m.Replaced,
+		Log: m.Log}
 }
 
 // removeOlder removes the journals before the one behind entry. The increments have the transactions of those that
