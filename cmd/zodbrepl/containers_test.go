@@ -59,7 +59,8 @@ func TestCommandsWorkWhereNoChownIsPossible(t *testing.T) {
 			for _, line := range []string{"backup -f one/Data.fs --blobs one/blobs -r one/repo --target two/repo",
 				"watch --once --from two/repo -f two/Data.fs --blobs two/blobs", "promote -f two/Data.fs",
 				"backup -f two/Data.fs -r two/repo --target one/repo", "index -f one/Data.fs",
-				"rejoin -f one/Data.fs --from one/repo", "recover -r one/repo -o two/new.fs --blobs two/new.blobs"} {
+				"rejoin -f one/Data.fs --from one/repo", "watch --once -f one/Data.fs --from one/repo",
+				"recover -r one/repo -o two/new.fs --blobs two/new.blobs"} {
 				c.must(line)
 			}
 			require.True(t, same(t, c.path("one/Data.fs"), c.path("two/new.fs")))

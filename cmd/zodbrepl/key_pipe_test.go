@@ -91,5 +91,5 @@ func TestPipedKeyReachesThePromotionAsTheOwner(t *testing.T) {
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.Contains(t, string(out), "continuing as the owner")
-	require.True(t, same(t, master, data))
+	restoretest.RequireExpired(t, restoretest.Read(t, master), restoretest.Read(t, data))
 }

@@ -32,6 +32,7 @@ import (
 	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/lowimpact"
+	"zodbrepl/restore/restoretest"
 )
 
 // The test binary is also the programs that the scripts in testdata/script run: started as zodbrepl or repozo, it is
@@ -165,7 +166,7 @@ func TestScripts(t *testing.T) {
 			"fixture":  cmdFixture,
 			"treesum":  func(ts *testscript.TestScript, _ bool, args []string) { cmdSum(ts, args, true) },
 			"contents": func(ts *testscript.TestScript, _ bool, args []string) { cmdSum(ts, args, false) },
-			"cmpbytes": cmdCompare, "prefix": cmdPrefix,
+			"cmpbytes": cmdCompare, "expired": cmdExpired, "prefix": cmdPrefix,
 			"flip": cmdFlip, "cut": cmdCut, "sub": cmdSub,
 			"isjson": cmdJSON, "tids": cmdTIDs, "lock": cmdLock, "vote": cmdVote, "glob": cmdGlob, "code": cmdCode,
 			"waitfor": cmdWaitFor,
@@ -263,6 +264,12 @@ func cmdCompare(ts *testscript.TestScript, neg bool, args []string) {
 	if bytes.Equal(a, b) == neg {
 		ts.Fatalf("%s (%d bytes) and %s (%d bytes): equal is %v", args[0], len(a), args[1], len(b), neg)
 	}
+}
+
+// cmdExpired requires that B is A, followed by the empty transactions of a promotion or a rollback.
+func cmdExpired(ts *testscript.TestScript, neg bool, args []string) {
+	want(ts, neg, len(args) == 2, "expired A B")
+	ts.Check(restoretest.CheckExpired(read(ts, args[0]), read(ts, args[1])))
 }
 
 func cmdPrefix(ts *testscript.TestScript, neg bool, args []string) {

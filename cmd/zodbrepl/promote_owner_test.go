@@ -29,5 +29,5 @@ func TestRootPromotesAsTheOwnerWhereItMayNotRead(t *testing.T) {
 		"--exec", "echo started by $(id -u); false").CombinedOutput()
 	require.Contains(t, string(out), "started by 0")
 	require.Contains(t, string(out), "1 increment applied just now")
-	restoretest.RequireSame(t, restoretest.Read(t, master), restoretest.Read(t, data))
+	restoretest.RequireExpired(t, restoretest.Read(t, master), restoretest.Read(t, data))
 }

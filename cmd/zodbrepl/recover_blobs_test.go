@@ -53,6 +53,7 @@ func TestARecoveryOfAPromotedDataHasItsBlobs(t *testing.T) {
 	success(t, s.with("backup")...)
 	success(t, "watch", "--once", "--from", "repo", "--data", "standby.fs", "--blobs", "standby")
 	success(t, "promote", "--data", "standby.fs")
+	success(t, "backup", "--data", "standby.fs", "-r", "repo")
 	require.NoError(t, os.RemoveAll("standby"))
 	success(t, "recover", "-r", "repo", "-o", "standby.fs")
 	require.Equal(t, []string{"one"}, blobsIn(t, "standby"))

@@ -75,6 +75,12 @@ func (p *pair) same(name string) {
 	require.True(p.t, bytes.Equal(want, got), "%s is not Data.fs", name)
 }
 
+// promoted requires that a promoted Data.fs has all of the master's.
+func (p *pair) promoted(name string) {
+	p.t.Helper()
+	restoretest.RequireExpired(p.t, restoretest.Read(p.t, "Data.fs"), restoretest.Read(p.t, name))
+}
+
 func TestAStandbyFollowsWhatIsPushedAndItsPromotionEndsTheMaster(t *testing.T) {
 	p := newPair(t, sshtest.Options{})
 	p.run(0, "ship", "-r", "repo", "--target", p.url())
@@ -93,7 +99,7 @@ func TestAStandbyFollowsWhatIsPushedAndItsPromotionEndsTheMaster(t *testing.T) {
 	require.Contains(t, stderr, "a standby lags") // the clock of the test stands in the past
 
 	p.run(0, "promote", "--data", "bms2/Data.fs", "--from", p.server.Dir)
-	p.same("bms2/Data.fs")
+	p.promoted("bms2/Data.fs")
 	_, stderr = p.run(3, "ship", "-r", "repo", "--target", p.url())
 	require.Contains(t, stderr, "was promoted (epoch 2 in")
 	_, stderr = p.run(3, "backup", "-f", "Data.fs", "-r", "repo")

@@ -3,6 +3,7 @@ package restoretest
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/node"
 )
 
@@ -105,4 +107,25 @@ func (p *Pair) RequireMonotonic(reached *int64) {
 	last := int64(p.State().Applied.LastTID)
 	require.GreaterOrEqual(p.T, last, *reached, "a transaction was lost")
 	*reached = last
+}
+
+// RequireExpired requires that got is want, followed by the empty transactions of a promotion or a rollback.
+func RequireExpired(t require.TestingT, want, got []byte) {
+	require.NoError(t, CheckExpired(want, got))
+}
+
+// CheckExpired is RequireExpired for a caller that reports the error itself.
+func CheckExpired(want, got []byte) error {
+	const size = filestorage.TxnHeaderSize + len(clientcache.Description) + 8
+	end, ok := bytes.CutPrefix(got, want)
+	if !ok || len(end) != clientcache.DefaultQueueSize*size {
+		return fmt.Errorf("%d bytes are not the expected %d and the empty transactions", len(got), len(want))
+	}
+	for txn := range slices.Chunk(end, size) {
+		var h filestorage.TxnHeader
+		if h.Decode(txn); !h.IsEmpty() || h.RecordLen() != int64(size) {
+			return fmt.Errorf("the transaction %s after the expected bytes is not empty", h.TID)
+		}
+	}
+	return nil
 }

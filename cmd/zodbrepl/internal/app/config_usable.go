@@ -52,6 +52,9 @@ func (s Setting) Usable(values []string) (err error) {
 		if n, _ := units.ParsePercent(value); n < least {
 			return fmt.Errorf("%q is not valid: give %d or more", value, least)
 		}
+	case "invalidation-queue-size":
+		n, _ := strconv.Atoi(value)
+		return checkQueueSize(n)
 	case "interval", "refresh", "max-lag", "increment-every":
 		if d, _ := units.ParseDuration(value); d <= 0 {
 			return fmt.Errorf("%q is not valid: give a time greater than 0", value)

@@ -159,8 +159,15 @@ func (c *Common) JobsFlag() cli.Flag {
 // QueueSizeFlag is for the commands that have the setting invalidation-queue-size. See clientcache.QueueSize.
 func (c *Common) QueueSizeFlag() cli.Flag {
 	return IntFlag(&c.QueueSize, "invalidation-queue-size", 0,
-		"the `N` of this key in zeo.conf, if that is above 100 and the file is not in the project of Data.fs: so "+
-			"many empty transactions make ZEO clients drop their caches after a failover or a rollback")
+		"the `N` of this key in zeo.conf, if that is above 100 and the file is not in the project of Data.fs. After "+
+			"a failover or a rollback, N empty transactions make ZEO clients drop their caches")
+}
+
+func checkQueueSize(n int) error {
+	if n < 0 || n > clientcache.MaxQueueSize {
+		return fmt.Errorf("%d is not valid: give the number in zeo.conf, at most %d", n, clientcache.MaxQueueSize)
+	}
+	return nil
 }
 
 // checkShared returns an error for a value of a shared option that its flag accepts and no command can use.
@@ -183,9 +190,8 @@ func (c *Common) checkShared() error {
 			return fault.New(fault.Usage, "%s: --time-zone", c.Command).Because(err)
 		}
 	}
-	if c.QueueSize < 0 || c.QueueSize > clientcache.MaxQueueSize {
-		return fault.New(fault.Usage, "--invalidation-queue-size %d: give the number in zeo.conf, at most %d",
-			c.QueueSize, clientcache.MaxQueueSize)
+	if err := checkQueueSize(c.QueueSize); err != nil {
+		return fault.New(fault.Usage, "--invalidation-queue-size").Because(err)
 	}
 	if c.Given["parallel"] && c.parallel < 1 {
 		return fault.New(fault.Usage, "--parallel %d: give 1 or more", c.parallel)
