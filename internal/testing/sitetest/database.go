@@ -3,18 +3,21 @@ package sitetest
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 )
 
-// transaction changes the root, and may write a blob.
+// transaction changes the root, and may write a blob. One that the product has appended has only a description.
 type transaction struct {
-	tid      uint64
-	isPacked bool
-	records  []record
+	tid         uint64
+	isPacked    bool
+	description string
+	records     []record
 }
 
 type record struct {
@@ -74,7 +77,38 @@ func (d database) commit(blobs ...uint64) database {
 	return append(slices.Clip(d), t)
 }
 
-// pack keeps the current revision of each object.
+// queueSize is the number of transactions that ZEO remembers for its clients.
+const queueSize = 100
+
+// withEmptyEnd returns the state of a Data.fs that has these transactions, and then those that make ZEO's clients drop
+// their caches: queueSize empty ones with a description, in the order of their tids.
+func (d database) withEmptyEnd(data string) (database, error) {
+	rest, ok := strings.CutPrefix(data, d.bytes())
+	if !ok {
+		return nil, errors.New("it does not begin with that state")
+	}
+
+	const header, trailer = 23, 8
+	next := slices.Clip(d)
+	for len(rest) >= header+trailer {
+		end := min(header+int(binary.BigEndian.Uint16([]byte(rest[19:21]))), len(rest)-trailer)
+		t := transaction{tid: binary.BigEndian.Uint64([]byte(rest[:8])), description: rest[header:end]}
+		if t.tid <= next[len(next)-1].tid || t.description == "" {
+			break
+		}
+		next, rest = append(next, t), rest[end+trailer:]
+	}
+
+	if next.bytes() != data {
+		return nil, errors.New("it goes on with other bytes than empty transactions with growing tids")
+	}
+	if count := len(next) - len(d); count != queueSize {
+		return nil, fmt.Errorf("it goes on with %d empty transactions, not with %d", count, queueSize)
+	}
+	return next, nil
+}
+
+// pack keeps the current revision of each object, and so no empty transaction.
 func (d database) pack() (packed database) {
 	seen := map[uint64]bool{}
 	for _, t := range slices.Backward(d) {
@@ -93,7 +127,7 @@ func (d database) pack() (packed database) {
 
 // bytes returns the Data.fs:
 //
-//	transaction: tid(8) length(8) status(1) zeros(6) records length(8)
+//	transaction: tid(8) length(8) status(1) zeros(2) size(2) zeros(2) description records length(8)
 //	record:      oid(8) tid(8) previous(8) transaction(8) zeros(2) size(8) data
 func (d database) bytes() string {
 	b, previous := []byte("FS30"), map[uint64]uint64{}
@@ -102,7 +136,9 @@ func (d database) bytes() string {
 		if t.isPacked {
 			status = 'p'
 		}
-		b = append(numbers(b, t.tid, 0), status, 0, 0, 0, 0, 0, 0)
+		b = append(numbers(b, t.tid, 0), status, 0, 0)
+		b = append(binary.BigEndian.AppendUint16(b, uint16(len(t.description))), 0, 0)
+		b = append(b, t.description...)
 		for _, r := range t.records {
 			at := uint64(len(b))
 			b = append(numbers(b, r.oid, t.tid, previous[r.oid], start), 0, 0)

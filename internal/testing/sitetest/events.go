@@ -89,10 +89,11 @@ func (s *site) failover() {
 	s.master, s.standby = s.standby, s.master
 	s.observe()
 	shipped := s.increments(directory)
-	s.db = s.states[shipped[len(shipped)-1].Content.EndHash]
-	if s.read(s.master+live+"Data.fs") != s.db.bytes() {
-		s.fail("truth: the promoted host does not have the state that was shipped to it")
+	db, err := s.states[shipped[len(shipped)-1].Content.EndHash].withEmptyEnd(s.read(s.master + live + "Data.fs"))
+	if err != nil {
+		s.fail("truth: the promoted Data.fs must have the state that was shipped to it, but %v", err)
 	}
+	s.become(db)
 	time.Sleep(time.Minute)
 	s.commit()
 	s.scheduled(s.master, "backup")
