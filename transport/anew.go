@@ -3,17 +3,11 @@ package transport
 import (
 	"context"
 	"errors"
-	"io/fs"
-	"path"
-	"strings"
-	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sys/crashpoint"
-	"zodbrepl/internal/sys/durable"
 )
 
 // isOther reports whether a target holds another history, or one that cannot be understood. A target where another
@@ -44,12 +38,8 @@ func (s *shipment) checkEmpty(ctx context.Context) error {
 	return err
 }
 
-// beginAnew renames all that the target holds of a history to a directory of its own there, quarantine-<time>, which
-// is a repository then, without blobs. The newest entry goes last. Hints go, too: the host of that repository would
-// take the new history for another one, and refuse to continue it. So a crash leaves, at the point:
-//
-//	in quarantine   behind each file: a log that ends as before, and is refused as before; the next run with Anew
-//	                continues, with another directory
+// beginAnew sets the history of the target aside. After a crash it is refused as before, and the next run with Anew
+// continues: see repository.SetAside.
 func (s *shipment) beginAnew(ctx context.Context) error {
 	if err := s.checkAnew(); err != nil {
 		return err
@@ -67,30 +57,9 @@ func (s *shipment) beginAnew(ctx context.Context) error {
 	s.hint.EarlierBlobs = ""
 	s.names.forget(&s.hint)
 
-	dir, err := s.quarantineDir(ctx)
+	dir, err := repository.SetAside(ctx, s.target)
 	if err != nil {
 		return err
-	}
-	for _, from := range repository.HistoryDirs() {
-		entries, err := s.target.List(ctx, from)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		for _, e := range entries {
-			name := e.Name()
-			if from == "" && !repository.IsOfIncrement(name) || strings.HasSuffix(name, durable.TempSuffix) {
-				continue
-			}
-			name = path.Join(from, name)
-			err := s.target.Rename(ctx, name, path.Join(dir, name))
-			if err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return err
-			}
-			crashpoint.At(ctx, "in quarantine")
-		}
 	}
 	s.log = repository.OpenLog(s.target)
 	s.Log.Warn("starting a new history in the target; its previous history is in quarantine", "target", s.where,
@@ -113,17 +82,4 @@ func orNewTarget(err error) error {
 		return fault.New(nil, "").Because(err).Remedy("ship to a new, empty target instead")
 	}
 	return err
-}
-
-// quarantineDir returns the name of a directory that the target does not have.
-func (s *shipment) quarantineDir(ctx context.Context) (string, error) {
-	for now := time.Now(); ; now = now.Add(time.Second) {
-		dir := repository.QuarantineDir(now)
-		if _, err := s.target.List(ctx, dir); err != nil {
-			if errors.Is(err, fs.ErrNotExist) {
-				err = nil
-			}
-			return dir, err
-		}
-	}
 }
