@@ -71,7 +71,7 @@ func walk(t *testing.T, cases int, prepare func(*site)) {
 		seed := rapid.Uint64().Draw(t, "seed")
 		s := newSite(t, dir, seed, "a", "b", "c")
 		defer s.close()
-		s.test = test
+		s.test, s.queueSize = test, 3
 		prepare(s)
 		s.addSecond(seed)
 		s.begin()
@@ -177,8 +177,9 @@ var (
 		"unindexed",
 		"swapped",
 	}
-	promotePoints = []string{"promoting", "closed", "verified", "appended", "entry kept", "begun", "promoted"}
-	rejoinPoints  = []string{"planned", "saved", "listed", "intended", "unindexed", "cut", "rejoined"}
+	promotePoints = []string{"promoting", "closed", "verified", "appended", "entry kept", "begun", "expiring",
+		"expired", "promoted"}
+	rejoinPoints = []string{"planned", "saved", "listed", "intended", "unindexed", "cut", "rejoined"}
 )
 
 // actions are the steps of a history.

@@ -45,6 +45,8 @@ type site struct {
 	shared  *sharedTarget // nil: the hosts ship to each other
 	second  *secondTarget // nil: there is none
 	patches bool          // packs are shipped as patches
+	// queueSize is the number of empty transactions that end a promotion.
+	queueSize int
 	// histories has the hash of the bytes before the end of each increment that was ever made.
 	histories map[history.Boundary]map[[32]byte]bool
 	outcomes  map[string]int // how often what ended how
@@ -386,7 +388,7 @@ func (s *site) ship(from, to *siteHost, after int64, change ...func(*transport.S
 
 func (s *site) watchOptions(h *siteHost) standby.WatchOptions {
 	source := s.source(h)
-	return standby.WatchOptions{Source: source, Data: h.data, Once: true, Now: s.now(h),
+	return standby.WatchOptions{Source: source, Data: h.data, Once: true, Now: s.now(h), QueueSize: s.queueSize,
 		Blobs: standby.BlobOptions{Directory: h.blobs, Store: transport.LocalDir(source.String())}}
 }
 
@@ -412,6 +414,7 @@ func (s *site) follows(h *siteHost) {
 	case node.Promoted:
 		if h.own == nil {
 			s.wrote(h)
+			s.requireEmptyEnd(h)
 		}
 	}
 }
@@ -425,7 +428,8 @@ func (s *site) promoteIn(
 	h *siteHost,
 	change ...func(*standby.PromoteOptions),
 ) (res standby.PromoteResult, err error) {
-	o := standby.PromoteOptions{Data: h.data, Source: s.source(h), Backups: h.repo, Blobs: h.blobs, Now: s.now(h)}
+	o := standby.PromoteOptions{Data: h.data, Source: s.source(h), Backups: h.repo, Blobs: h.blobs, Now: s.now(h),
+		QueueSize: s.queueSize}
 	for _, c := range change {
 		c(&o)
 	}

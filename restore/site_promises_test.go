@@ -170,9 +170,34 @@ func (s *site) requireOnePast(h *siteHost) {
 	require.GreaterOrEqual(s.t, int64(len(b)), st.Applied.Position)
 	require.True(s.t, s.histories[st.Applied.Boundary.Boundary][sha256.Sum256(b[:st.Applied.Position])],
 		"the Data.fs of %s is nobody's past at entry %s", h.name, st.Applied.Entry.Name)
-	if st.Next == nil {
+	if st.Next == nil && (st.Promoting == nil || st.Promoting.Entry == nil) { // else it may have empty transactions
 		require.EqualValues(s.t, st.Applied.Position, len(b), "bytes on %s that nobody announced", h.name)
 	}
+}
+
+// requireEmptyEnd is for a host that has just become the master. Unless it has taken a handover, a queue's worth of
+// empty transactions follows all that it has applied.
+func (s *site) requireEmptyEnd(h *siteHost) {
+	report, want := s.state(h).Promotion, s.queueSize
+	if report.Handover {
+		want = 0
+	}
+	f, closer, err := filestorage.Open(h.data)
+	require.NoError(s.t, err)
+	defer closer.Close()
+
+	last, count := report.LastTID, 0
+	for txn, err := range f.Transactions(report.Position) {
+		require.NoError(s.t, err)
+		if txn.Length != uint64(txn.HeaderLen()) {
+			break // a server was started before the promotion's last step
+		}
+		require.Greater(s.t, txn.TID, last)
+		require.NotZero(s.t, txn.DescriptionLen)
+		last = txn.TID
+		count++
+	}
+	require.Equal(s.t, want, count, "the empty transactions after the promotion of %s", h.name)
 }
 
 // requireStored: an increment that was published somewhere stays there as it was, at most in quarantine.
