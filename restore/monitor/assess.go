@@ -122,6 +122,8 @@ func (a *assessment) assessCondition() {
 	case a.InOrder():
 	case c.Name == node.ConditionNoSource && a.isStandby():
 		a.Add(triage.Unreadable.With(c.step), "", "%s", c.Message).Cause = c.Message
+	case c.Name == conditionUndelivered && a.isTakingOver() && len(a.Copies) > 0 && c.about == a.Copies[0].Where &&
+		a.now.Sub(a.Promotion.Time) <= a.limits.Age/2: // the first backup records the promotion
 	case c.Name == conditionUndelivered:
 		a.Add(triage.Undelivered.With(c.step), c.about, "%s", c.Message)
 	default:
@@ -150,9 +152,18 @@ func (a *assessment) assessMaster() {
 	if c := a.away; c.Name != "" { // it is the cause of the repository's lag
 		a.Add(triage.Failure.With(c.step), a.Copies[0].Where, "%s", c.Message).Cause = c.Message
 	}
-	for _, c := range a.Copies {
-		if isReported := a.away.Name != "" && c.Problem == a.away.Message; !isReported {
+	for i, c := range a.Copies {
+		isTakingOver := i == 0 && a.isTakingOver()
+		switch {
+		case a.away.Name != "" && c.Problem == a.away.Message: // it is reported
+		case isTakingOver && (c.unlogged == noBackupYet || c.unlogged == noIncrement):
+			a.assessAge(triage.BackupLag, c.Where, c.Where, a.Promotion.Time, a.limits.Age,
+				c.Where+" has had no backup of the new master")
+		default:
 			a.assessProblem(c)
+		}
+		if isTakingOver && !c.Since.IsZero() && c.Since.Before(a.Promotion.Time) { // until then it had to get nothing
+			c.Since, c.earliest = a.Promotion.Time, time.Time{}
 		}
 		if c.reports != "" {
 			a.Add(triage.StandbyUnfit, c.Where, "%s is current, but reports a problem: %s", c.Where, c.reports)
@@ -167,6 +178,12 @@ func (a *assessment) assessMaster() {
 		}
 	}
 	a.assessProofs()
+}
+
+// isTakingOver reports whether this host was promoted, and its first backup needs no person: a live backup is running,
+// or follows the handover. Its own repository then has the time that any lag has.
+func (a *assessment) isTakingOver() bool {
+	return a.Promotion != nil && !a.Promotion.Time.IsZero() && (a.Promotion.Handover || a.Live != nil && *a.Live)
 }
 
 // assessProofs judges the age of a master's drills, and of the verification of its repository.

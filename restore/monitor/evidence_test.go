@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/history"
@@ -134,4 +135,31 @@ func TestEvidenceIsNotOverdueOnANewlyPromotedMaster(t *testing.T) {
 	limits := monitor.Limits{CopyVerified: time.Hour}
 	require.Empty(t, s.Check(limits, s.Promotion.Time.Add(time.Hour)).Findings)
 	requireWarning(t, s.Check(limits, s.Promotion.Time.Add(2*time.Hour)), "has not been verified yet")
+}
+
+func TestTheFirstBackupAfterAHandoverHasTheTimeOfALag(t *testing.T) {
+	for name, prepare := range map[string]func(p *restoretest.Pair, own backend.Dir){
+		"an empty repository": func(*restoretest.Pair, backend.Dir) {},
+		"that of a former master": func(p *restoretest.Pair, own backend.Dir) {
+			require.NoError(t, os.CopyFS(string(own), os.DirFS(string(p.Shipped))))
+		},
+	} {
+		p, own := restoretest.Following(t), backend.Dir(t.TempDir())
+		prepare(p, own)
+		p.Step(2)
+		p.Forward(1000 * time.Hour)
+		_, err := p.Promote()
+		require.NoError(t, err)
+		s, err := readStatus(t, monitor.StatusOptions{Data: p.Data,
+			Places: []monitor.Place{{Source: own, Local: string(own)}}})
+		require.NoError(t, err)
+		isCritical := func(after time.Duration) bool {
+			return s.Check(monitor.Limits{Age: time.Hour}, s.Promotion.Time.Add(after)).Level == triage.Critical
+		}
+
+		require.True(t, isCritical(time.Minute), "%s: nothing shows that backups will begin", name)
+		s.Promotion.Handover = true
+		require.Empty(t, s.Check(monitor.Limits{Age: time.Hour}, s.Promotion.Time.Add(time.Minute)).Findings, name)
+		require.True(t, isCritical(2*time.Hour), name)
+	}
 }
