@@ -186,6 +186,12 @@ func (p *preflight) checkLater(ctx context.Context, v *triage.List) {
 		if !s.works || s.later == "" {
 			continue
 		}
+		if s.where == p.Repository {
+			if err := p.state.FirstBackupRefusal(ctx, s.place); err != nil {
+				v.Add(triage.Failure.Early().With(fault.NextStep(err)), "", "%s", err)
+			}
+			continue
+		}
 		log := repository.ReadLog(s.place).Sight(ctx, n.Line, history.Hint{})
 		d := history.Judge(history.Backup, history.View{Node: n, Log: log})
 		if errors.Is(d.Error(), fault.Diverged) {
