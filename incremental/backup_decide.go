@@ -114,10 +114,13 @@ func (r *run) mustKeepHistory(ctx context.Context, seen observation, p plan) (pl
 // mustContinue refuses a Data.fs that is missing a backed-up transaction up to newest, unless a pack explains it.
 // Every standby would refuse what follows.
 //
-// The refusal is remembered: a pack that follows it would seem to explain what is missing.
+// The refusal is remembered, as a rollback by recover is: a pack that follows would seem to explain what is missing.
 func (r *run) mustContinue(ctx context.Context, seen observation, p plan, newest filestorage.TID) (comparison, error) {
 	at, c := seen.tip, p.comparison
 	refused, _ := r.dir.Findings.Get(finding.LostTransactions)
+	if refused.TID == 0 && continuity.WasRecoveredBefore(r.Data, at.head.Epoch, newest) {
+		refused.TID = newest
+	}
 	k := continuity.Case{File: c.File, End: at.last.Boundary(), Repository: r.Repository, Jobs: r.Jobs, Log: r.Log,
 		Moved: r.Moved}
 	k.Newest.TID, k.Refused.TID, k.Bytes, k.Tried = newest, refused.TID, c.likeness, continuity.ProbeMark

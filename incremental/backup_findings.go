@@ -19,6 +19,9 @@ import (
 // too, whose finding a deep comparison must not clear.
 func (r *run) accept(ctx context.Context, seen observation, p plan) (header, err error) {
 	r.dir.Found(ctx, finding.LostTransactions, finding.Recent, r.live, nil)
+	if err := continuity.UnmarkRecovered(r.Data); err != nil { // a user who only backs up may not write there
+		r.Log.Debug("the mark of a recovery stays", "data", r.Data, "err", err)
+	}
 	if r.Deep && p.prev != nil && r.dir.Knows(finding.DamagedData) {
 		if err := p.Feed(ctx, filestorage.NewChecker(r.Data, 0), p.prev.End); salvage.IsDamage(err, r.Data) {
 			header = r.recordHeader(ctx, err)

@@ -201,7 +201,7 @@ func (r *recovery) stream(ctx context.Context) error {
 // file creates or extends the output. A crash leaves, at each point:
 //
 //	built       <output>.tmp, complete (partial before this point), and the old output; with blobs, those of both.
-//	            An old output that is to be kept has its second name
+//	            An old output that is to be kept has its second name, and one that goes back has its mark
 //	unindexed   the same, the old output without its index
 //	renamed     the new output; its index perhaps as <output>.index.tmp only: FileStorage scans then
 //	extended    the extended output, with its older index and without its signature
@@ -237,6 +237,9 @@ func (r *recovery) file(ctx context.Context) (err error) {
 		return err
 	}
 	if err := r.write(ctx); err != nil {
+		return err
+	}
+	if err := r.unmarkRollback(); err != nil {
 		return err
 	}
 	return r.moveReplaced(ctx)
@@ -343,6 +346,9 @@ func (r *recovery) build(ctx context.Context) (err error) {
 		if err := r.keepOld(old.doubt); err != nil {
 			return err
 		}
+	}
+	if err := r.markRollback(ext); err != nil {
+		return r.unwritable(err)
 	}
 	crashpoint.At(ctx, "built")
 	if err := out.Swap(ctx); err != nil {

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/continuity"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
@@ -269,5 +270,44 @@ func (s *blobSite) asNode(o *incremental.BackupOptions) {
 	if ok {
 		o.Node = st.View(context.Background(), "")
 		o.Zeros = st.Zeros
+	}
+}
+
+func TestPacksDoNotHideARollbackByRecoverFromTheNextBackup(t *testing.T) {
+	for name, c := range map[string]struct {
+		isTakenBack bool
+		want        error
+	}{
+		"a rollback":                        {want: fault.Diverged},
+		"the newest state is put back then": {isTakenBack: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSpare(t)
+			first, data := s.G.LastTID(), s.G.Path()
+			s.commitToSpare()
+			require.NoError(t, s.G.Close())
+			o := restore.RecoverOptions{Source: s.Repo, Output: data, At: catalog.MomentAt(first)}
+			_, err := restore.Recover(t.Context(), o)
+			require.NoError(t, err)
+			if o.At = (catalog.Moment{}); c.isTakenBack {
+				_, err = restore.Recover(t.Context(), o)
+				require.NoError(t, err)
+			}
+			s.reopen(data)
+			packTwice := func() {
+				for range 2 {
+					require.NoError(t, s.G.Pack(s.commit(changingOID)))
+				}
+			}
+
+			packTwice()
+			_, err = incremental.Backup(t.Context(), incremental.BackupOptions{Data: data, Repository: s.Repo,
+				Now: s.Now})
+			require.ErrorIs(t, err, c.want)
+
+			s.backup(restoretest.Replaced)
+			packTwice()
+			s.backup()
+		})
 	}
 }

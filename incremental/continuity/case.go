@@ -93,7 +93,7 @@ func (c *Case) Decide(ctx context.Context) (Verdict, error) {
 func (c *Case) fetch(ctx context.Context, p Probe) (err error) {
 	switch {
 	case p == ProbeNewest:
-		c.Newest.Is, err = c.seek(ctx, c.Newest.TID)
+		c.Newest.Is, err = c.seekNewest(ctx)
 	case p == ProbeRefused:
 		c.Refused.Is, err = c.seek(ctx, c.Refused.TID)
 	case p == ProbeChain && c.Earlier != nil:
@@ -128,6 +128,25 @@ func (c *Case) seek(ctx context.Context, tid filestorage.TID) (Presence, error) 
 		return Packable, nil
 	}
 	return Missing, nil
+}
+
+// seekNewest looks for the newest transaction. If the file has the end of the increments, and the journal after them
+// cannot be surveyed, only a later mark or Data.fs.old shows that a pack has happened since.
+func (c *Case) seekNewest(ctx context.Context) (Presence, error) {
+	presence, err := c.seek(ctx, c.Newest.TID)
+	isSurveyed := c.Repository != nil && c.lacks(ProbeChain)
+	if presence != Packable || !c.HasEnd || isSurveyed || err != nil {
+		return presence, err
+	}
+
+	if _, closer := c.openOld(); closer != nil {
+		return Packable, closer.Close()
+	}
+	last, err := repository.LastMarked(ctx, c.File)
+	if err == nil && last.TID <= c.End.LastTID {
+		return Missing, nil
+	}
+	return Packable, err
 }
 
 // seekAmong returns Present if the file has one of these transactions, marked or not, and zero otherwise.

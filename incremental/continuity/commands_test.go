@@ -3,6 +3,7 @@ package continuity_test
 import (
 	"encoding/binary"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -317,4 +318,21 @@ func TestMarksHideNoLoss(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 	}
+}
+
+func TestCheckFindsThatASnapshotIsMissingTheJournalOfATarget(t *testing.T) {
+	s, target := site{restoretest.NewPair(t)}, backend.Dir(t.TempDir())
+	s.write(0, 1)
+	s.write(0)
+	s.returnAfterPack(func() {
+		require.NoError(t, os.CopyFS(string(target), os.DirFS(string(s.Repo))))
+		_, _, ok := restoretest.WriteJournal(t, s.Repo, s.G.Path(), "", target)
+		require.True(t, ok)
+	})
+	s.write(1)
+	status, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: s.G.Path(),
+		Places: []monitor.Place{{Source: s.Repo, Local: string(s.Repo)}, {Source: target}}})
+	require.NoError(t, err)
+	i := slices.IndexFunc(status.Copies, func(c monitor.Copy) bool { return c.Where == target.String() })
+	require.Contains(t, status.Copies[i].Problem, "was replaced or rolled back")
 }

@@ -72,7 +72,7 @@ func (s *surveyor) removed(ctx context.Context, r filestorage.Record) error {
 	return s.findOutdated(ctx)
 }
 
-// findOutdated sets Lost if the pack has kept an older revision of a suspect than the removed one, and forgets the suspects.
+// findOutdated sets Lost if the file has an older revision in place of that of a suspect, and forgets the suspects.
 func (s *surveyor) findOutdated(ctx context.Context) (err error) {
 	if s.Lost == 0 {
 		s.Lost, err = s.suspects.FirstLost(ctx, s.c.File)
