@@ -18,6 +18,8 @@ import (
 
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/sshtest"
+	"zodbrepl/restore/clientcache"
+	"zodbrepl/restore/restoretest"
 )
 
 // writeZEOConf writes dir/zeo.conf with the storages 1, 2 and so on.
@@ -102,6 +104,31 @@ func TestTheCommandsThatInitPrintsMakeAPair(t *testing.T) {
 			require.Equal(t, kind != "sftp", isSame("/z.yaml"))
 		})
 	}
+}
+
+func TestTheQueueOfTheServerReachesThePromotionAndItsAgeIsAWarning(t *testing.T) {
+	inEmptyDirectory(t, "site", "target", "elsewhere")
+	here, err := os.Getwd()
+	require.NoError(t, err)
+	data := here + "/site/Data.fs"
+	require.NoError(t, grow(data, true, 3, 300, "", false))
+	conf := writeZEOConf(t, here+"/elsewhere", data)
+	storage := string(restoretest.Read(t, conf))
+	require.NoError(t, os.WriteFile(conf, []byte("<zeo>\ninvalidation-queue-size 120\n</zeo>\n"+storage), 0o644))
+	success(t, "init", conf, "-r", here+"/repo", "--target", here+"/target", "-o", "z.yaml")
+	t.Setenv("ZODBREPL_CONFIG", here+"/z.yaml")
+	success(t, "backup")
+
+	age := []byte("<zeo>\ninvalidation-age 600\n</zeo>\n" + storage)
+	require.NoError(t, os.WriteFile("site/zeo.conf", age, 0o644))
+	out, _ := exec.Command("zodbrepl", "check").CombinedOutput()
+	require.Regexp(t, `WARNING - .*site/zeo.conf has invalidation-age`, string(out))
+
+	require.NoError(t, os.RemoveAll("site"))
+	require.NoError(t, os.Mkdir("site", 0o755))
+	success(t, "watch", "--once", "--from", "target", "--storage", "main")
+	success(t, "promote")
+	require.Equal(t, 120, bytes.Count(restoretest.Read(t, data), []byte(clientcache.Description)))
 }
 
 func TestInitNamesTheDirectoriesThatAnSFTPServerNeeds(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/restore/restoretest"
 )
 
 // host is one of a pair. Both have the same paths: what a host is, is not in its configuration.
@@ -98,7 +99,7 @@ type promotion struct {
 	LastTID  filestorage.TID `json:"last_tid"`
 }
 
-// promote makes the host the master, and its ZEO run. It must have scanned nothing.
+// promote makes the host the master, and its ZEO run. It must have found the index.
 func (h *host) promote() (p promotion) {
 	h.t.Helper()
 	out := zodbrepl(h.t, "promote", "--json", "--data", h.data, "--exec", h.startZEO())
@@ -108,7 +109,7 @@ func (h *host) promote() (p promotion) {
 	return p
 }
 
-// serves waits for the server, which must have found an index that reaches to the end.
+// serves waits for the server, which must have found an index that reaches to the position of the promotion.
 func (h *host) serves(end int64) {
 	h.t.Helper()
 	scanned := regexp.MustCompile(`scanned from (\d+) to (\d+)`)
@@ -119,8 +120,7 @@ func (h *host) serves(end int64) {
 		return found != nil
 	})
 	if end > 0 {
-		require.Equal(h.t, []string{fmt.Sprint(end), fmt.Sprint(end)}, []string{string(found[1]), string(found[2])},
-			"ZEO scans nothing: our index is whole")
+		require.Equal(h.t, fmt.Sprint(end), string(found[1]), "ZEO scans only the empty transactions")
 	}
 }
 
@@ -191,9 +191,9 @@ func TestFailoverOfARealZEOAndBack(t *testing.T) {
 		require.Equal(t, round+2, p.Epoch)
 		require.Equal(t, killed, <-w.done != nil, w.errs.String())
 
-		// A client reads everything, up to the transaction that promote has told.
+		// A client reads everything, up to the empty transactions of the promotion.
 		last, objects, _ := strings.Cut(client(t, "read", standby.socket), " ")
-		require.Equal(t, p.LastTID.String(), last)
+		require.Greater(t, last, p.LastTID.String(), "that of the last empty transaction")
 		n, err := strconv.Atoi(objects)
 		require.NoError(t, err)
 		require.Greater(t, n, 3, "objects")
@@ -201,8 +201,7 @@ func TestFailoverOfARealZEOAndBack(t *testing.T) {
 		require.NoError(t, err)
 		here, err := os.ReadFile(standby.data)
 		require.NoError(t, err)
-		require.True(t, string(here[:p.Position]) == string(old[:p.Position]),
-			"what was promoted is what the master had")
+		restoretest.RequireExpired(t, old[:p.Position], here) // what was promoted is what the master had
 
 		// Of all that was acknowledged, what came after that transaction is missing, and nothing else.
 		kept := tidsOf(t, standby.data)

@@ -22,6 +22,7 @@ import (
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/text/textfile"
+	"zodbrepl/restore/clientcache"
 )
 
 // maxConfigBytes is at least the size of any file that package config reads.
@@ -133,9 +134,17 @@ func (s *setup) addition(ctx context.Context, old []byte) (text []byte, file con
 		return cmp.Or(app.ExpandFile(file), app.CheckValues(file), s.compareWith(file))
 	}
 	if err = parse(""); err == nil {
-		err = parse(s.policy.policyText(ctx, file.Storages[0]))
+		err = parse(s.queueSizeText(file.Storages[0]) + s.policy.policyText(ctx, file.Storages[0]))
 	}
 	return text, file, err
+}
+
+// queueSizeText returns the setting for a server with a longer queue, whose zeo.conf a promotion may not find.
+func (s *setup) queueSizeText(has config.Storage) string {
+	if s.queueSize <= clientcache.DefaultQueueSize || app.First(has, "invalidation-queue-size") != "" {
+		return ""
+	}
+	return fmt.Sprintf("# As in zeo.conf.\ninvalidation-queue-size: %d\n", s.queueSize)
 }
 
 func (s *setup) storagesText() string {

@@ -22,7 +22,7 @@ const (
 
 // addDatabases adds a database for each FileStorage, and a warning for each other storage.
 func (s *setup) addDatabases(ctx context.Context, site siteConfig) error {
-	s.SiteConfig = site.path
+	s.SiteConfig, s.queueSize = site.path, site.queueSize
 	if len(site.storages) > maxSiteStorages {
 		return fault.New(fault.Usage, "%s has more than %d storages", site.path, maxSiteStorages).
 			Remedy("write the configuration yourself; zodbrepl config example prints one")

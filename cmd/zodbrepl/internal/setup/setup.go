@@ -141,6 +141,7 @@ type initDatabase struct {
 type setup struct {
 	*host
 	serverDir string      // the working directory of the server; "": no path has needed it
+	queueSize int         // see siteConfig
 	added     standbyKeys // zero unless the targets add to an existing configuration
 
 	addresses      map[string]site.Address // of targets, parsed

@@ -14,14 +14,16 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/zconfig"
+	"zodbrepl/restore/clientcache"
 )
 
 // siteConfig is a zeo.conf or a zope.conf.
 type siteConfig struct {
-	path     string
-	storages []zconfig.Storage
-	isServer bool
-	err      error // why it cannot be read
+	path      string
+	storages  []zconfig.Storage
+	isServer  bool
+	queueSize int   // its invalidation-queue-size; 0: it has none
+	err       error // why it cannot be read
 }
 
 func readSiteConfig(path string) siteConfig {
@@ -30,7 +32,8 @@ func readSiteConfig(path string) siteConfig {
 		return siteConfig{path: path, err: err}
 	}
 	storages, err := root.Storages()
-	return siteConfig{root.At.File, storages, root.IsServer(), err}
+	return siteConfig{path: root.At.File, storages: storages, isServer: root.IsServer(), err: err,
+		queueSize: clientcache.ParseQueueSize(root.ServerValue("invalidation-queue-size"))}
 }
 
 // summary describes the storages. It is the same for files that mean the same.
