@@ -1,0 +1,105 @@
+//go:build interop
+
+package interop
+
+import (
+	"bufio"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// zeoSite is a host with a zeo.conf in the usual place. All hosts of a test have the same socket.
+type zeoSite struct {
+	t                       *testing.T
+	dir, data, conf, socket string
+}
+
+func newZEOSite(t *testing.T, socket, zeo string) zeoSite {
+	dir := t.TempDir()
+	s := zeoSite{t: t, dir: dir, socket: socket, data: filepath.Join(mkdir(t, dir, "var"), "Data.fs"),
+		conf: filepath.Join(mkdir(t, dir, "etc"), "zeo.conf")}
+	text := fmt.Sprintf("<zeo>\naddress %s\n%s\n</zeo>\n<filestorage 1>\npath %s\n</filestorage>\n", socket, zeo, s.data)
+	require.NoError(t, os.WriteFile(s.conf, []byte(text), 0o644))
+	return s
+}
+
+// serve starts the real server, and returns the function that kills it.
+func (s zeoSite) serve() (kill func()) {
+	server := exec.Command(python(s.t, ".venv"), "-m", "ZEO.runzeo", "-C", s.conf)
+	require.NoError(s.t, server.Start())
+	kill = func() {
+		if server.ProcessState == nil {
+			_ = server.Process.Kill()
+			_ = server.Wait()
+			os.Remove(s.socket)
+		}
+	}
+	s.t.Cleanup(kill)
+	return kill
+}
+
+func TestNoRealClientKeepsShowingALostCommit(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		zeo  string
+		lose func(t *testing.T, old, other zeoSite, target string) (master zeoSite)
+	}{
+		"promote, with a longer queue": {"invalidation-queue-size 150",
+			func(t *testing.T, _, other zeoSite, target string) zeoSite {
+				zodbrepl(t, "watch", "--once", "--from", target, "-f", other.data)
+				zodbrepl(t, "promote", "-f", other.data)
+				return other
+			}},
+		"a rollback": {"", func(t *testing.T, old, _ zeoSite, _ string) zeoSite {
+			config := old.dir + "/zodbrepl.yaml"
+			text := fmt.Sprintf("data: %q\nrepository: %q\n", old.data, old.dir+"/repo")
+			require.NoError(t, os.WriteFile(config, []byte(text), 0o600))
+			zodbrepl(t, "recover", "--in-place", "--at", "name:good", "--config", config)
+			return old
+		}},
+		"init --restore": {"", func(t *testing.T, _, other zeoSite, target string) zeoSite {
+			zodbrepl(t, "init", other.conf, "--restore", "--old-master-off", "--target", target,
+				"-r", other.dir+"/repo", "-o", other.dir+"/zodbrepl.yaml")
+			return other
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			sockets, err := os.MkdirTemp("", "zeo") // a socket's path must be short
+			require.NoError(t, err)
+			t.Cleanup(func() { os.RemoveAll(sockets) })
+			socket, target := sockets+"/s", t.TempDir()
+			old, other := newZEOSite(t, socket, c.zeo), newZEOSite(t, socket, c.zeo)
+			clients := func(what string) *exec.Cmd {
+				cmd := exec.CommandContext(t.Context(), python(t, ".venv"), "cached.py", socket, sockets, what)
+				cmd.Stderr = t.Output()
+				return cmd
+			}
+
+			kill := old.serve()
+			require.NoError(t, clients("create").Run())
+			zodbrepl(t, "backup", "-f", old.data, "-r", mkdir(t, old.dir, "repo"), "--target", target, "--name", "good")
+			seeing := clients("see")
+			input, err := seeing.StdinPipe()
+			require.NoError(t, err)
+			output, err := seeing.StdoutPipe()
+			require.NoError(t, err)
+			require.NoError(t, seeing.Start())
+			t.Cleanup(func() { _ = seeing.Wait() })
+			lines := bufio.NewScanner(output)
+			require.True(t, lines.Scan())
+			require.Equal(t, "seen lost", lines.Text())
+			kill()
+
+			c.lose(t, old, other, target).serve()
+			fmt.Fprintln(input)
+			require.True(t, lines.Scan())
+			require.Equal(t, "kept kept kept", lines.Text(), "a new client, one with a cache file, a running one")
+		})
+	}
+}
