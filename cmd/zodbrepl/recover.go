@@ -20,6 +20,7 @@ import (
 	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/catalog/branch"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
@@ -246,6 +247,7 @@ func (o *recoverOptions) recoverWith(ctx context.Context, r restore.RecoverOptio
 	var done func()
 	r.Progress, r.Blobs.Progress, done = out.SiteProgress("recover")
 	res, err := restore.Recover(ctx, r)
+	res.Newest = res.Newest && !branch.Is(r.Source)
 	if done(); err == nil {
 		warnOfRoot(r, res)
 	}

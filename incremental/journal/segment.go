@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"strconv"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
@@ -19,6 +20,9 @@ const offsetDigits = 12
 
 // AsideExt, after the name of a journal in segments, names the file that takes this journal out of the history.
 const AsideExt = ".aside"
+
+// CutAside returns the name of the journal that a file takes out of the history, and whether it is such a file.
+func CutAside(name string) (string, bool) { return strings.CutSuffix(name, AsideExt) }
 
 // SegmentName returns the name of the segment that begins at an offset of the journal after an entry.
 func SegmentName(entry history.Name, offset int64) string {

@@ -104,24 +104,19 @@ func (l LeftJournals) Settle(ctx context.Context, p backend.Place, epoch int, be
 		if of.Epoch == epoch && !l.Replaced {
 			return l.refusal(p, last)
 		}
+		file, how := journal.Name(of), "set aside"
 		if hasSegments(p) {
-			mark, err := markAside(ctx, p, of)
-			if err != nil {
-				return err
-			}
-			l.Log.Warn("a journal has transactions that are not in Data.fs: the journal was set aside", "repository",
-				p,
-				"file", journal.Name(of), "tid", last, "next", "to recover them, copy the repository; in the copy, "+
-					"remove "+mark+", and the entries after "+of.String()+" with their data")
-			continue
+			_, err = markAside(ctx, p, of)
+		} else {
+			how = "renamed"
+			file, err = putAside(ctx, p, file)
 		}
-		aside, err := putAside(ctx, p, journal.Name(of))
 		if err != nil {
 			return err
 		}
-		l.Log.Warn("a journal has transactions that are not in Data.fs: the journal was renamed", "repository", p,
-			"file", aside, "tid", last, "next", "to recover them, copy the repository; in the copy, remove *.dat and "+
-				"the entries after "+of.String()+" with their data, and give the journal its original name")
+		l.Log.Warn("a journal has transactions that are not in Data.fs: the journal was "+how, "repository", p,
+			"file", file, "tid", last, "next", fault.Stepf("to recover them: %s",
+				fault.Run("recover", "-r", p, "--at", last, "-o", "lost.fs", "--blobs", "lost-blobs")))
 	}
 	return nil
 }

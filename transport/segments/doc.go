@@ -10,6 +10,7 @@
 //     cost a listing at every poll, and are left to repository.JournalProblems: a journal without its first segment
 //     does not exist, and Tail takes the first missing segment for the end.
 //   - Remove begins with the last segment.
-//   - A journal that was set aside (journal.AsideExt) is not listed, read, begun or removed.
+//   - A journal that was set aside (journal.AsideExt) is not listed, read, begun or removed. Only its first
+//     name in quarantine opens it, as that of a journal that was renamed.
 //   - Whoever writes or follows a journal from its beginning needs no listing of a bucket.
 package segments

@@ -2,6 +2,7 @@ package segments
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/durable"
 )
 
 // atOnce is how many segments a reader fetches at once, if they are small.
@@ -30,6 +32,11 @@ func (p *place) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 		}
 		return io.NopCloser(&reader{ctx: ctx, place: p, of: of, unread: b, end: int64(len(b))}), nil
 	}
+	if stem, n := durable.CutQuarantine(name); n == 1 {
+		if of, ok := entryOf(stem); ok {
+			return p.openAside(ctx, of)
+		}
+	}
 	of, inJournal := entryOf(path.Dir(name))
 	if at, ok := journal.ParseOffset(path.Base(name)); ok && inJournal {
 		b, err := p.read(ctx, of, at)
@@ -39,6 +46,21 @@ func (p *place) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(b)), nil
 	}
 	return p.Place.Open(ctx, name)
+}
+
+// openAside opens a journal that was set aside.
+func (p *place) openAside(ctx context.Context, of history.Name) (io.ReadCloser, error) {
+	if aside, err := p.isAside(ctx, of); !aside {
+		return nil, cmp.Or(err, p.notExist(of))
+	}
+	b, err := p.read(ctx, of, 0)
+	if errors.Is(err, backend.ErrSealed) {
+		err = p.sealedError(ctx, of)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return io.NopCloser(&reader{ctx: ctx, place: p, of: of, unread: b, end: int64(len(b))}), nil
 }
 
 // OpenBeginning implements streams.BeginningOpener. A segment is verified as a whole.

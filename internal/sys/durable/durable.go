@@ -16,6 +16,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -61,6 +63,20 @@ func IsLinked(at int, from string, there int, to string) bool {
 
 // QuarantineName returns the nth name, from 1 on, that a file may get to leave its own: the first may be taken.
 func QuarantineName(name string, n int) string { return numbered(name, n, QuarantineSuffix) }
+
+// CutQuarantine is the reverse of QuarantineName. n is 0 for a name that is not in quarantine.
+func CutQuarantine(quarantined string) (name string, n int) {
+	name, ok := strings.CutSuffix(quarantined, QuarantineSuffix)
+	if !ok {
+		return name, 0
+	}
+	if i := strings.LastIndexByte(name, '.'); i >= 0 {
+		if n, err := strconv.Atoi(name[i+1:]); err == nil && n > 1 {
+			return name[:i], n
+		}
+	}
+	return name, 1
+}
 
 func numbered(name string, n int, suffix string) string {
 	if n == 1 {

@@ -58,9 +58,13 @@ func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Conso
 	}
 	at := catalog.MomentOf(v)
 	// A recovery to a tid that the repository does not have succeeds, with an earlier state. So a copy that has the
-	// transaction comes first, and for a name nothing else will do.
-	if v.Name != "" || v.TID != 0 && !v.Latest && s.copies != nil {
-		if err := s.run(ctx, at, v.TID); v.Name != "" || s.isChosen || !isMissing(err) {
+	// transaction comes first, and for a name nothing else will do. A tid may also be outside the history.
+	if v.Name != "" || v.TID != 0 && !v.Latest {
+		err := s.run(ctx, at, v.TID)
+		if v.Name != "" || s.isChosen || !isMissing(err) {
+			return err
+		}
+		if isFound, err := s.inBranch(ctx, at, v.TID); isFound {
 			return err
 		}
 		s.warnOfUnknown()
