@@ -28,7 +28,7 @@ func newReportedSite(t *testing.T, from, settings string) *nightly {
 // promoteWithout makes b the master while a copy is away.
 func (s *nightly) promoteWithout(dir string) {
 	require.NoError(s.t, errors.Join(os.Rename(dir, "away"), os.RemoveAll("a")))
-	s.run(0, "promote B --node-name b")
+	s.run(0, "promote B --node-name b --outage-limit 1s")
 	require.NoError(s.t, os.Rename("away", dir))
 	s.data = "b/Data.fs"
 	s.blobs = "b/blobs"

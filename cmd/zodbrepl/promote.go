@@ -34,17 +34,20 @@ func promoteCommand() *app.Command {
 		Name:  "promote",
 		Usage: "make a standby the master",
 		Text: `Closes the epoch of the old master in the repository, so that the old master
-can add nothing there. Applies every increment that has arrived, writes
-Data.fs.index, begins the next epoch, records the role, releases the lock and
-runs the --exec command. A running watch exits by itself, and from then on
-watch refuses to run on this node. A second run changes nothing, but runs the
---exec command again.
+can add nothing there. Applies every transaction that has arrived there or in
+another configured copy, writes Data.fs.index, begins the next epoch, records
+the role, releases the lock and runs the --exec command. A running watch
+exits by itself, and from then on watch refuses to run on this node. A second
+run changes nothing, but runs the --exec command again.
 
-A damaged increment, a lost repository or a missing blob does not prevent the
-promotion. An unreachable repository is tried until --drain-limit. The output
-lists the transactions that are known to be missing, and check reports those
-that were left in the repository. If the old master cannot be notified, the
-next backup or ship from this node notifies it.
+If the followed repository is missing, empty or unreachable until
+--drain-limit, promote refuses, or asks at a terminal. With --outage-limit it
+continues without that repository. The next backup or ship from this node
+then notifies the old master.
+
+A damaged increment, a missing blob or another copy that cannot be read does
+not prevent the promotion. The output lists what is missing or unknown, and
+check reports the transactions that were left in a copy.
 
 A repository that denies access does prevent the promotion. So does a file of
 a later format: upgrade zodbrepl, or give --ignore-later-formats.
@@ -52,7 +55,7 @@ a later format: upgrade zodbrepl, or give --ignore-later-formats.
 The service (zodbrepl run) then starts the backups on this host. Without it,
 start them yourself: until then, new commits have no copy.
 
-The promotion ends with 100 empty transactions, or ZEO's
+The promotion appends 100 empty transactions, or ZEO's
 invalidation-queue-size. They make each ZEO client drop its cache, which may
 hold commits that are lost.`,
 		Example:    "zodbrepl promote --data /srv/zeo/Data.fs --exec 'systemctl start zeo'",
@@ -90,9 +93,9 @@ func (o *promoteOptions) Flags() []cli.Flag {
 		app.BoolFlag(&o.ignoreLater, "ignore-later-formats",
 			"promote without the entries and journals that a newer zodbrepl has written in a later format"),
 		app.TimeFlag(&o.drainLimit, "drain-limit", standby.DefaultDrainLimit,
-			"read the repository for at most `TIME`, then promote without the rest of it"),
+			"read the repository for at most `TIME`; then refuse, or with --outage-limit promote without the rest"),
 		app.TimeFlag(&o.outageLimit, "outage-limit", 0,
-			"wait at most `TIME` for an unreachable repository; by default until --drain-limit"),
+			"wait at most `TIME` for a repository that cannot be read, then promote without it"),
 		app.TextFlag(&o.Repository, "repository r", "",
 			"on a master whose successor was lost during a handover: the `DIR` of its own repository"),
 		app.TextFlag(&o.exec, "exec", "", "the shell `COMMAND` that starts the ZEO server, run at the end"),
@@ -104,7 +107,7 @@ func (o *promoteOptions) Flags() []cli.Flag {
 func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, error) {
 	p := standby.PromoteOptions{Exec: o.exec, Wait: o.wait, DrainLimit: o.drainLimit, MostAdvanced: o.mostAdvanced,
 		IgnoreLaterFormats: o.ignoreLater, Blobs: o.Blobs, Version: version, Log: out.Logger(),
-		OutageLimit: o.outageLimit, DryRun: o.DryRun}
+		OutageLimit: o.outageLimit, MustRead: !o.Given["outage-limit"], DryRun: o.DryRun}
 	from, _, err := o.DB.Followed()
 	if err != nil {
 		return nil, err
@@ -134,7 +137,11 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 		defer place.Close()
 		p.Backups = place
 	}
-	res, err := promote(ctx, p, from)
+	copies, err := o.openCopies(ctx, from, p.Log)
+	defer copies.Close()
+	p.Copies = promotionCopies(copies, err)
+
+	res, err := o.promoteOrAsk(ctx, p, from, copies, out)
 	if res.Epoch == 0 {
 		return nil, err
 	}
@@ -199,6 +206,7 @@ func printPromotionPlan(w io.Writer, r standby.PromoteResult) {
 	if len(r.Missing) > 0 {
 		printMissing(w, r)
 	}
+	render.PrintUnknownCopies(w, r)
 	if r.Undelivered != "" {
 		plain.Fprintf(w, "cannot determine whether transactions would be missing: %s\n", r.Undelivered)
 	}
@@ -226,10 +234,11 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 	switch {
 	case len(r.Missing) > 0:
 		printMissing(w, r)
-	case r.Undelivered == "":
+	case r.Undelivered == "" && len(r.Unknown) == 0:
 		fmt.Fprintln(w, "no shipped transaction is known to be missing; later commits on the old master, if any, "+
 			"are missing")
 	}
+	render.PrintUnknownCopies(w, r)
 	if r.Undelivered != "" {
 		plain.Fprintf(w, "no repository has the promotion yet: %s\n  cannot determine whether transactions are "+
 			"missing; make sure that no other host is the master; the next backup or ship from here delivers the "+

@@ -23,7 +23,8 @@ import (
 
 // promote is standby.Promote for a repository at from. If root may not read it, as on NFS with root_squash, a process
 // of the owner of Data.fs promotes the node. Hooks and --exec still run as root.
-func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (standby.PromoteResult, error) {
+func promote(ctx context.Context, p standby.PromoteOptions, from site.Address, copies site.Copies) (
+	standby.PromoteResult, error) {
 	res, refusal := standby.Promote(ctx, p)
 	if !errors.Is(refusal, fault.Refused) || !errors.Is(refusal, fs.ErrPermission) || from.IsURL && from.Dir == "" {
 		return res, refusal
@@ -33,20 +34,30 @@ func promote(ctx context.Context, p standby.PromoteOptions, from site.Address) (
 		return res, refusal
 	}
 	p.Log.Info("root may not read the repository: continuing as the owner of Data.fs", "repository", p.Source)
-	if res, err = promoteAs(ctx, app.OwnerOf(fi), p, from); err != nil {
+	if res, err = promoteAs(ctx, app.OwnerOf(fi), p, from, copies); err != nil {
 		return res, fault.New(nil, "promote as the owner of Data.fs has failed too (%v)", err).Because(refusal)
 	}
 	if p.Exec != "" && !p.DryRun {
-		p.Source, p.Backups = nil, nil
+		p.Source, p.Backups, p.Copies = nil, nil, nil
 		_, err = standby.Promote(ctx, p)
 	}
 	return res, err
 }
 
+// targetsVariable returns the value of the variable that has the copies of other hosts as targets.
+func targetsVariable(copies site.Copies) string {
+	targets := []string{}
+	for _, c := range copies.Of(^site.Own) {
+		targets = append(targets, site.Absolute(c.String()))
+	}
+	b, _ := json.Marshal(targets) // of strings
+	return string(b)
+}
+
 // promoteAs starts a process, because the ids of this one cannot be changed back while a thread hangs in a mount.
-// That process reads no configuration.
-func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, from site.Address) (
-	res standby.PromoteResult, err error) {
+// That process reads no configuration: it gets the other copies as its targets.
+func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, from site.Address,
+	copies site.Copies) (res standby.PromoteResult, err error) {
 	key, isPiped, _ := encrypted.FromPipe(from.Key) // it has opened the repository
 	if isPiped {
 		from = from.WithoutKey().WithKey("/dev/stdin")
@@ -59,7 +70,7 @@ func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, f
 	if p.Blobs != "" {
 		cmd.Args = append(cmd.Args, "--blobs", site.Absolute(p.Blobs))
 	}
-	if p.OutageLimit > 0 {
+	if !p.MustRead {
 		cmd.Args = append(cmd.Args, "--outage-limit", p.OutageLimit.String())
 	}
 	cmd.Args[0], cmd.Dir = "zodbrepl", "/"
@@ -68,6 +79,7 @@ func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, f
 		return strings.HasPrefix(name, app.VariablePrefix) && name != app.NowVariable
 	})
 	cmd.Env = append(cmd.Env, nodename.Variables(ctx)...)
+	cmd.Env = append(cmd.Env, app.VariablePrefix+"TARGETS="+targetsVariable(copies))
 	// A session of its own, and a pipe for its messages, keep that account away from root's terminal.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.Credential(), Setsid: true}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

@@ -25,7 +25,8 @@ func TestPromoteTellsARejectedLoginFromALostRepository(t *testing.T) {
 				t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
 				require.Contains(t, said(t, 3, "promote --data standby.fs --from "+url), "--no-drain")
 			})
-			stdout, _ := p.run(0, "promote", "--data", "standby.fs", "--from", lost)
+			p.run(3, "promote", "--data", "standby.fs", "--from", lost)
+			stdout, _ := p.run(0, "promote", "--data", "standby.fs", "--from", lost, "--outage-limit", "1s")
 			require.Contains(t, stdout, "does not exist")
 		})
 	}

@@ -198,14 +198,14 @@ func TestAPromotedHostComparesWithTheChainThatItHasApplied(t *testing.T) {
 	for name, promote := range map[string]func(s *offsite, harm func(data string)) (options string){
 		"while the target was down": func(s *offsite, harm func(string)) string {
 			require.NoError(s.t, os.Rename(s.dir, s.dir+".down"))
-			s.run(0, "promote B --from READ")
+			s.run(0, "promote B --from READ --outage-limit 1s")
 			harm("b/Data.fs")
 			require.NoError(s.t, os.Rename(s.dir+".down", s.dir))
 			return "B -r b/repo"
 		},
 		"and backed up while it was down": func(s *offsite, harm func(string)) string {
 			require.NoError(s.t, os.Rename(s.dir, s.dir+".down"))
-			s.run(0, "promote B --from READ")
+			s.run(0, "promote B --from READ --outage-limit 1s")
 			harm("b/Data.fs")
 			s.run(0, "backup B -r b/repo")
 			s.run(1, "backup B -r b/repo --target WRITE")
@@ -301,7 +301,7 @@ func promotedBlind(t *testing.T) (s *offsite, good []byte, back func()) {
 	s.backup()
 	s.run(0, "watch --once B --from READ")
 	require.NoError(t, os.Rename(s.dir, s.dir+".down"))
-	s.run(0, "promote B --from READ")
+	s.run(0, "promote B --from READ --outage-limit 1s")
 	good = s.read("b/Data.fs")
 	require.NoError(t, os.WriteFile("b/Data.fs", misspelt(good), 0o640))
 	return s, good, func() { require.NoError(t, os.Rename(s.dir+".down", s.dir)) }
@@ -366,7 +366,7 @@ func TestAComparisonWithATargetThatLagsIsRepeatedWhenAnotherIsBack(t *testing.T)
 	s.backup()
 	s.run(0, "watch --once B --from READ")
 	require.NoError(t, os.Rename(s.dir, s.dir+".down"))
-	s.run(0, "promote B --from READ")
+	s.run(0, "promote B --from READ --outage-limit 1s")
 	data := s.read("b/Data.fs")
 	data[bytes.LastIndex(data, []byte("Blob"))] ^= 1
 	require.NoError(t, os.WriteFile("b/Data.fs", data, 0o640))

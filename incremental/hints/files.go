@@ -27,7 +27,7 @@ func ListedFile(place string) string {
 	return "hints/listed-" + history.HashOf([]byte(place)).String()[:16]
 }
 
-// UndrainedMark returns the empty file which says that the promotion of a Data.fs may have left transactions.
+// UndrainedMark returns the file that names the repositories in which a promotion may have left transactions.
 func UndrainedMark(data string) string { return data + ".zodbrepl-undrained" }
 
 // WasTried reports whether a shipment to the target with that name has ended, perhaps with a failure.

@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"slices"
 
@@ -127,21 +128,35 @@ func (s Status) KeepFindings(ctx context.Context, log *slog.Logger, repo backend
 	}
 }
 
-// findAbandoned adds the transactions that the promotion of this master has left in the repository that it followed.
-// It skips a repository that is reported as unreadable: a second read would wait as long.
-func (s *Status) findAbandoned(ctx context.Context, src backend.Source, st node.State) {
-	isUnreadable := func(c Copy) bool { return c.Unknown && c.Where == src.String() }
-	if src == nil || s.Condition.Name == node.ConditionNoSource || slices.ContainsFunc(s.Copies, isUnreadable) {
+// findAbandoned adds the transactions that the promotion of this master has left in the repository that it followed,
+// or in another copy. It skips a repository that is reported as unreadable: a second read would wait as long.
+func (s *Status) findAbandoned(ctx context.Context, o StatusOptions, st node.State) {
+	isReadable := func(src backend.Source) bool {
+		return !slices.ContainsFunc(s.Copies, func(c Copy) bool { return c.Unknown && c.Where == src.String() })
+	}
+	followed := o.Source
+	if followed != nil && (s.Condition.Name == node.ConditionNoSource || !isReadable(followed)) {
+		followed = nil
+	}
+	var others []backend.Source
+	for _, p := range o.Places {
+		if isReadable(p.Source) {
+			others = append(others, p.Source)
+		}
+	}
+
+	data, err := filepath.Abs(s.Data)
+	if err != nil {
+		s.addUnread(s.Data, err)
 		return
 	}
-	data, err := filepath.Abs(s.Data)
-	if err == nil {
-		s.left, err = standby.FindAbandoned(ctx, data, st, src)
-	}
+	s.left = standby.FindAbandoned(ctx, data, st, followed, others...)
 	if f := s.left.Finding; f != nil {
 		s.Findings = append(s.Findings, RecordedFinding{Finding: *f})
 	}
-	s.addUnread(src.String(), err)
+	for _, where := range slices.Sorted(maps.Keys(s.left.Unread)) {
+		s.addUnread(where, s.left.Unread[where])
+	}
 }
 
 // readDataFindings adds the findings that are stored beside Data.fs.

@@ -2,99 +2,172 @@ package standby
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"os"
 	"path"
+	"slices"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/catalog/branch"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 )
 
-// Abandoned transactions are those that a promotion has left in the repository that the node followed.
+// Abandoned transactions are those that a promotion has left in a copy of the database.
 //
-// A promotion that cannot show that it has applied everything calls SuspectAbandoned, before the state records it.
-// That mark stays until FindAbandoned can read the repository: then it becomes a finding, or is removed once nothing
-// was left and the old master can add nothing.
+// Before the state records a promotion, a mark names the repositories that may have or get such transactions: the
+// followed one, unless the promotion can show that it has applied everything, and all other copies, which the old
+// master can still write. Each stays in the mark until FindAbandoned can read it: then it causes a finding, or is
+// removed once nothing was left and the old master can add nothing.
 
-// SuspectAbandoned records durably that the promotion of a Data.fs may leave transactions in the repository.
+// SuspectAbandoned records durably that the promotion of a Data.fs may leave transactions in the followed repository.
 func SuspectAbandoned(data string) error {
-	return durable.WriteFile(hints.UndrainedMark(data), data, nil)
+	return updateMark(data, func(m *mark) { m.Followed = true })
 }
 
-// AbandonedResult is the outcome of Examine. The zero value changes nothing.
+// AbandonedResult is the outcome of FindAbandoned. The zero value changes nothing.
 type AbandonedResult struct {
 	Finding *finding.Finding // nil: no transaction is known to be left
+	// Unread has the error of each repository whose log was read, but not its increments or its journals.
+	Unread map[string]error
 
 	data     string
-	isClosed bool // the followed repository has the promotion
+	last     filestorage.TID // of the finding; 0: not known
+	settled  []string        // the repositories that need no further examination
+	followed string          // the name of the followed repository
 }
 
-// FindAbandoned compares a repository with the last promotion of the Data.fs at the absolute path data. It reads
-// nothing there without a mark, and changes nothing. The caller reports a log that cannot be read.
-func FindAbandoned(ctx context.Context, data string, st node.State, src backend.Source) (AbandonedResult, error) {
-	if _, err := os.Lstat(hints.UndrainedMark(data)); errors.Is(err, fs.ErrNotExist) || st.Role != node.Promoted {
-		return AbandonedResult{}, nil
+// FindAbandoned compares repositories with the last promotion of the Data.fs at the absolute path data. followed may
+// be nil. It reads only those in the mark, and changes nothing. The caller reports a log that cannot be read.
+func FindAbandoned(ctx context.Context, data string, st node.State, followed backend.Source,
+	others ...backend.Source) (res AbandonedResult) {
+	m := readMark(data)
+	if m.isEmpty() || st.Role != node.Promoted || st.Zeros[len(st.Zeros)-1].Kind != history.Promoted {
+		return res
 	}
-	promoted, log := st.Zeros[len(st.Zeros)-1], repository.ReadLog(src)
-	sight := log.Sight(ctx, history.Line{}, history.Hint{})
-	if promoted.Kind != history.Promoted || sight.Lineage != st.Lineage {
-		return AbandonedResult{}, nil
+	res = AbandonedResult{data: data, followed: nameInMark(st.Source), Unread: map[string]error{}}
+	promoted := st.Zeros[len(st.Zeros)-1]
+
+	var examined []string
+	for i, src := range append([]backend.Source{followed}, others...) {
+		if src == nil {
+			continue
+		}
+		name := nameInMark(src.String())
+		isMarked := m.has(name) || m.Followed && (i == 0 || name == res.followed)
+		if !isMarked || slices.Contains(examined, name) {
+			continue
+		}
+		examined = append(examined, name)
+
+		s := search{src: src, log: repository.ReadLog(src), promoted: promoted,
+			last: promoted.Promotion.Boundary.LastTID}
+		left, err := s.run(ctx, st.Lineage)
+		if err != nil {
+			res.Unread[src.String()] = fault.New(nil,
+				"cannot determine whether the promotion has left transactions in %s", src).Because(err)
+			continue
+		}
+
+		isNew := left.where != "" && (left.last == 0 || left.last > m.Reported)
+		if isNew && (res.Finding == nil || left.last > res.last) {
+			res.Finding, res.last = s.finding(data, left), left.last
+		}
+		if isNew || left.isClosed {
+			res.settled = append(res.settled, name)
+		}
 	}
-	s := search{src: src, log: log, promoted: promoted, last: promoted.Promotion.Boundary.LastTID}
-	where, err := s.inIncrements(ctx, sight)
-	if where == "" && err == nil {
-		where, err = s.inJournals(ctx)
-	}
-	if err != nil {
-		return AbandonedResult{}, fault.New(nil,
-			"cannot determine whether the promotion has left transactions in %s", src).
-			Because(err)
-	}
-	res := AbandonedResult{data: data, isClosed: src.String() == st.Source && sight.Line().At.Epoch >= promoted.Epoch}
-	if where != "" {
-		res.Finding = new(finding.New(finding.AbandonedTransactions, finding.Recent, data, fault.New(nil,
-			"this host was promoted without transactions of the old master after %s (%s), which were sent to %s: %s",
-			s.last, node.TimeText(s.last), src, where).
-			Remedy("they cannot be applied any more; to save them in a file, run zodbrepl rejoin on the old master, "+
-				"or see \"Transactions left in the repository\" "+
-				"in failover.md\nthis loss stays an alert until you acknowledge it: %s",
-				fault.Run("retire", finding.AbandonedTransactions, "--discard"))))
-	}
-	return res, nil
+	return res
 }
 
-// Keep records the finding, and then removes the mark if its question is answered. A failure is only logged: the mark
-// stays, and the next Examine gives the same result.
+// Keep records the finding, and then removes from the mark the repositories whose question is answered. A failure is
+// only logged: the mark stays, and the next FindAbandoned gives the same result.
 func (r AbandonedResult) Keep(ctx context.Context, log *slog.Logger) {
 	var err error
 	if r.Finding != nil {
 		err = finding.Open(ctx, r.data, nil).Add(ctx, *r.Finding)
 	}
-	if err == nil && (r.Finding != nil || r.isClosed) {
-		err = durable.Remove(hints.UndrainedMark(r.data))
+	if err == nil && len(r.settled) > 0 {
+		err = updateMark(r.data, func(m *mark) {
+			m.Reported = max(m.Reported, r.last)
+			m.Followed = m.Followed && !slices.Contains(r.settled, r.followed)
+			for _, name := range r.settled {
+				m.remove(name)
+			}
+		})
 	}
 	if err != nil {
 		log.Info("cannot record what the promotion has left in the repository", "data", r.data, "err", err)
 	}
 }
 
-// search looks for transactions after last. Its methods describe where they are; "": there are none.
+// leftovers are the transactions that a promotion has left in one repository.
+type leftovers struct {
+	where    string          // "": there are none
+	last     filestorage.TID // 0: not known
+	isClosed bool            // the repository has the promotion
+}
+
+// search looks for transactions after last. inIncrements and inJournals describe where they are; "": there are none.
 type search struct {
 	src      backend.Source
 	log      *history.Log
 	promoted *history.Entry
 	last     filestorage.TID
+}
+
+func (s search) run(ctx context.Context, lineage string) (left leftovers, err error) {
+	sight := s.log.Sight(ctx, history.Line{}, history.Hint{})
+	if sight.Lineage != lineage {
+		return left, nil
+	}
+	left.isClosed = sight.Line().At.Epoch >= s.promoted.Epoch
+
+	if left.where, err = s.inIncrements(ctx, sight); left.where == "" && err == nil {
+		left.where, err = s.inJournals(ctx)
+	}
+	if err != nil || left.where == "" && !left.isClosed {
+		return left, err
+	}
+
+	// Only its branch shows the transactions of a journal that was set aside.
+	ends, err := branch.Ends(ctx, s.src)
+	for _, b := range ends {
+		if catalog.IsEpochReplaced(b.Head.Epoch, s.promoted) && b.Last > max(s.last, left.last) && !s.isUndone(b) {
+			left.last = b.Last
+		}
+	}
+	if left.where != "" {
+		return left, nil // the advice does without the tid
+	}
+	if left.last != 0 {
+		left.where = fmt.Sprintf("a journal up to %s", node.TimeText(left.last))
+	}
+	return left, err
+}
+
+// isUndone reports whether the old master itself has gone on without a branch, before the promotion.
+func (s search) isUndone(b branch.Branch) bool {
+	return b.IsJournalAside && b.Head.Next().Compare(s.promoted.Previous.Name) < 0
+}
+
+func (s search) finding(data string, left leftovers) *finding.Finding {
+	read := fault.Text("run zodbrepl rejoin on the old master")
+	if left.last != 0 {
+		read = fault.Stepf("%s, or else: %s", read,
+			fault.Run("recover", "-r", s.src, "--at", left.last, "-o", "old.fs", "--blobs", "old-blobs"))
+	}
+	return new(finding.New(finding.AbandonedTransactions, finding.Recent, data, fault.New(nil,
+		"this host was promoted without transactions of the old master after %s (%s), which were sent to %s: %s",
+		s.last, node.TimeText(s.last), s.src, left.where).
+		Remedy("they cannot be applied any more; to save them in a file, %s\n"+
+			"this loss stays an alert until you acknowledge it: %s",
+			read, fault.Run("retire", finding.AbandonedTransactions, "--discard"))))
 }
 
 func (s search) inIncrements(ctx context.Context, sight history.Sight) (string, error) {

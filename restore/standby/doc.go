@@ -14,7 +14,8 @@
 //     follows. ZODB's lock is held as long as a watch runs.
 //   - A full never replaces transactions that it lacks, unless a pack explains it.
 //   - A promotion that says that it drained has applied everything that its repository had, and nothing can be added
-//     there. Neither damage nor the loss of the repository prevents a promotion; a denied read does.
+//     there. It also gets the later transactions of each other copy that can be read. Damage does not prevent a
+//     promotion; a denied read does, and with MustRead a repository that cannot be read.
 //   - Of all nodes that want one epoch, one becomes its master. Of "taken" and "withdrawn" one answers an offer.
 //   - No call waits for a file system that hangs longer than its context, and Promote not longer than DrainLimit.
 //
@@ -40,6 +41,8 @@
 // The commands:
 //
 //	watch.go, promote.go     Watch and Promote; drain.go is the loop of a promotion
+//	promote_copies.go        what a promotion takes from the other copies; abandoned.go: what it leaves there
+//	promote_plan.go          the dry run; rehearsal.go has its steps in place of those that write
 //	condition.go             what a watch reports of itself: log, state file and standby status
 //	takeover.go              the end of a watch whose node has become the master
 //	exec.go, observer.go     starting ZEO; progress

@@ -30,6 +30,11 @@ type promotion struct {
 	waited  time.Duration        // of OutageLimit
 	reread  *repository.Boundary // where a failed read was repeated last
 
+	isSurveyed       bool           // the logs of the other copies were read
+	areCopiesDrained bool           // or there is nothing to apply
+	copies           []surveyedCopy // that are applied, the shortest log first
+	unknown          []UnknownCopy
+
 	compared    bool // with the other standbys
 	drainedOpen bool
 	failures    int           // of writing to the log
@@ -52,20 +57,8 @@ func (p *promotion) run(ctx context.Context) error {
 	p.limit(ctx, p.DrainLimit-p.spent)
 	defer func() { p.cancel() }()
 	for {
-		if p.limited.Err() != nil && ctx.Err() == nil && !p.late {
-			p.late = true
-			p.without(fmt.Errorf("%s could not be read completely within %s", p.s.src, p.DrainLimit))
-			p.limit(ctx, min(p.DrainLimit, answerLimit))
-		}
-		view, err := p.look(ctx)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if p.limited.Err() != nil && !p.late {
-			continue
-		}
-		v := p.judge(view)
-		if err := cmp.Or(err, p.refuse(view, v)); err != nil {
+		view, v, err := p.next(ctx)
+		if err != nil {
 			return err
 		}
 		if v.Step == history.CreateClosed { // before the state has the promotion
@@ -90,11 +83,7 @@ func (p *promotion) run(ctx context.Context) error {
 			}
 		default:
 			if v.Step == history.CreateClosed && !p.compared { // the last moment to leave it to another standby
-				p.compared = true
-				if err := p.compareOthers(); err != nil {
-					return err
-				}
-				if err := p.leadsOn(p.limited, view.Log); err != nil && !p.s.noDrain {
+				if err := p.mayClose(view); err != nil {
 					return err
 				}
 			}
@@ -108,6 +97,74 @@ func (p *promotion) run(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// next returns the verdict for the next step, or a refusal. Before the first step that changes the role or a log, it
+// applies what the other copies have. A dry run takes the same way.
+func (p *promotion) next(ctx context.Context) (view history.View, v history.Verdict, err error) {
+	for isChanged := true; isChanged && err == nil; {
+		if view, v, err = p.ask(ctx); err != nil {
+			break
+		}
+		if isChanged, err = p.useCopies(ctx, view, v); isChanged {
+			p.limit(ctx, p.timeLeft())
+		}
+	}
+	return view, v, cmp.Or(ctx.Err(), err)
+}
+
+// ask reads the log of the source, and returns the verdict, or a refusal that the verdict does not have by itself.
+func (p *promotion) ask(ctx context.Context) (view history.View, v history.Verdict, err error) {
+	for {
+		if p.limited.Err() != nil && ctx.Err() == nil && !p.late {
+			if p.needsSource() {
+				return view, v, p.refuseUnreadable(p.s.src, p.lateError())
+			}
+			p.late = true
+			p.without(p.lateError())
+			p.limit(ctx, min(p.DrainLimit, answerLimit))
+		}
+		view, err = p.look(ctx)
+		if ctx.Err() != nil {
+			return view, v, ctx.Err()
+		}
+		if p.limited.Err() == nil || p.late {
+			v = p.judge(view)
+			return view, v, cmp.Or(err, p.refuse(view, v))
+		}
+	}
+}
+
+func (p *promotion) lateError() error {
+	return fmt.Errorf("%s could not be read completely within %s", p.s.src, p.DrainLimit)
+}
+
+// useCopies does the next of the two steps with the other copies, and reports whether the judge must be asked again.
+func (p *promotion) useCopies(ctx context.Context, view history.View, v history.Verdict) (bool, error) {
+	st := p.s.state.current
+	if len(p.Copies) == 0 || view.Node.Role != history.Standby || view.Node.Taking || p.areCopiesDrained {
+		return false, nil
+	}
+	if !p.isSurveyed && !p.NoDrain {
+		p.isSurveyed = true
+		return true, p.chooseCopies(ctx, view.Log)
+	}
+
+	isRefused := (v.Step == history.Stop || v.Step == history.CopyPromoted) && p.mustStop(v, view)
+	if isRefused || v.Step == history.RecordStandby || st.Applied.Position == 0 {
+		return false, nil
+	}
+	p.areCopiesDrained = true
+	if err := p.markCopies(); err != nil || p.NoDrain || st.Promoting != nil && st.Promoting.Entry != nil {
+		return false, err
+	}
+	return true, p.drainCopies(ctx, v.Rule != history.Blind && !p.s.noDrain)
+}
+
+// timeLeft returns the rest of DrainLimit. A repository that has used it up leaves the others some time.
+func (p *promotion) timeLeft() time.Duration {
+	deadline, _ := p.limited.Deadline()
+	return max(time.Until(deadline), min(p.DrainLimit, answerLimit))
 }
 
 // limit bounds what needs the source from now on.
@@ -126,6 +183,9 @@ func (p *promotion) refuse(view history.View, v history.Verdict) error {
 	}
 	if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
 		return p.barred
+	}
+	if v.Rule == history.Blind && !p.isReadable(v) && p.needsSource() {
+		return p.refuseUnreadable(p.s.src, p.whyBlind(v))
 	}
 	if p.MostAdvanced && !p.compared && v.Rule == history.Blind {
 		return fault.New(fault.Refused, "cannot read the positions of the other standbys").
@@ -159,8 +219,7 @@ func (p *promotion) look(ctx context.Context) (_ history.View, err error) {
 
 // record does the next step towards the state of a master. It reports whether that was the last one.
 func (p *promotion) record(ctx context.Context, v history.Verdict) (done bool, err error) {
-	isReadable := errors.Is(v.Err, fault.Corrupt) || p.failures > 1 && !errors.Is(v.Err, fault.Unreachable)
-	if v.Rule == history.Blind && isReadable && p.isDraining() && !p.drainedOpen {
+	if v.Rule == history.Blind && p.isReadable(v) && p.isDraining() && !p.drainedOpen {
 		if err := p.s.drainOpen(p.limited); err != nil {
 			return false, cmp.Or(ctx.Err(), p.bear(v, err))
 		}
@@ -168,6 +227,11 @@ func (p *promotion) record(ctx context.Context, v history.Verdict) (done bool, e
 	}
 	err = p.s.recordPromoted(ctx, v, func() node.PromotionReport { return p.report(p.limited, v) })
 	return p.s.state.current.Promoting == nil, err
+}
+
+// isReadable reports whether the source of a blind promotion can be read: its log is damaged, or cannot be written.
+func (p *promotion) isReadable(v history.Verdict) bool {
+	return errors.Is(v.Err, fault.Corrupt) || p.failures > 1 && !errors.Is(v.Err, fault.Unreachable)
 }
 
 // judge asks the judge.
@@ -208,11 +272,20 @@ func (p *promotion) mustStop(v history.Verdict, view history.View) bool {
 	return p.s.noDrain || v.Rule == history.Diverged || without == history.Stop || without == history.CopyPromoted
 }
 
+// mayClose returns the refusals that must come before the epoch is closed.
+func (p *promotion) mayClose(view history.View) error {
+	p.compared = true
+	if err := p.compareOthers(); err != nil || p.s.noDrain {
+		return err
+	}
+	return p.leadsOn(p.limited, view.Log)
+}
+
 // compareOthers warns when another standby has transactions that this one cannot get, as a journal may have brought it
 // more. With MostAdvanced it refuses.
 func (p *promotion) compareOthers() error {
 	s := p.s
-	if !s.noDrain && !p.DryRun {
+	if !s.noDrain {
 		if _, err := s.applyJournal(p.limited); err != nil {
 			s.logger.Info("the journal cannot be read", "data", s.data, "err", err)
 		}
@@ -297,6 +370,9 @@ func (p *promotion) bear(v history.Verdict, err error) error {
 		if again, refusal := p.retries(p.limited, err); again || refusal != nil {
 			return refusal
 		}
+	}
+	if !isWrite && p.needsSource() && (failureOf(err) == outage || errors.Is(err, fault.Absent)) {
+		return p.refuseUnreadable(p.s.src, err)
 	}
 	if !isWrite {
 		p.without(err)

@@ -3,6 +3,7 @@ package standby
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"syscall"
 	"time"
@@ -83,13 +84,36 @@ func (p *promotion) waits(ctx context.Context, err error) bool {
 	return true
 }
 
-func (p *promotion) refuseUnread(err error) error {
+// ErrUnreadable matches the refusal of a promotion because of PromoteOptions.MustRead.
+var ErrUnreadable = fmt.Errorf("a repository cannot be read: %w", fault.Refused)
+
+// needsSource reports whether the promotion must not go on without the rest of the source.
+func (p *promotion) needsSource() bool {
+	return p.MustRead && p.s.src != nil && p.isDraining() && !p.drainedOpen
+}
+
+// refuseUnreadable returns the refusal of a promotion that cannot read a repository to its end. The reason is only
+// quoted, so that it changes neither the exit code nor the advice.
+func (p *promotion) refuseUnreadable(repository any, why error) error {
+	return fault.New(ErrUnreadable, "%s may have transactions that this node has not applied: %v", repository, why).
+		Keeping("%s", p.kept()).
+		Remedy("make the repository readable, or raise --drain-limit if it is slow, and run promote again\n"+
+			"if it is lost, and no other host is the master, promote with what can be read: %s",
+			fault.Run("promote", "--data", p.Data, "--from", p.s.src, "--outage-limit", "1s"))
+}
+
+// kept returns what a promotion that is refused during its drain has left unchanged.
+func (p *promotion) kept() string {
 	kept := "nothing was promoted, and no server was started"
 	if p.s.state.current.Promoting != nil {
 		kept += "; the epoch of the old master may be closed already"
 	}
+	return kept
+}
+
+func (p *promotion) refuseUnread(err error) error {
 	return fault.New(fault.Refused, "%s may have transactions that this node has not applied", p.s.src).Because(err).
-		Keeping("%s", kept).
+		Keeping("%s", p.kept()).
 		Remedy("run promote again as the user that runs watch, or correct the access to the repository\n"+
 			"to give up these transactions, if no other host is the master: %s",
 			fault.Run("promote", "--data", p.Data, "--from", p.s.src, "--no-drain"))

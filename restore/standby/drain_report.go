@@ -20,8 +20,11 @@ func (p *promotion) report(ctx context.Context, v history.Verdict) node.Promotio
 	if v.Rule == history.Blind {
 		why := p.whyBlind(v)
 		r.Undelivered = why.Error()
-		p.s.logger.Warn(v.Text(), "data", p.s.data, "err", why, "next", v.NextStep())
+		if !p.DryRun {
+			p.s.logger.Warn(v.Text(), "data", p.s.data, "err", why, "next", v.NextStep())
+		}
 	}
+	var last history.Ref
 	if p.seen.Known && p.s.state.current.Role == node.Standby {
 		if err := cmp.Or(p.s.journals.lostInJournal(p.limited, p.s.state.current.Applied), p.s.undrained); err != nil {
 			r.Missing = append(slices.Clip(r.Missing), node.Missing{Why: err.Error()})
@@ -30,9 +33,18 @@ func (p *promotion) report(ctx context.Context, v history.Verdict) node.Promotio
 		if err := legacy.Unlogged(ctx, p.s.src, st.Epoch(), string(st.Applied.Stamp)); err != nil {
 			r.Missing = append(slices.Clip(r.Missing), node.Missing{Why: err.Error()})
 		}
-		p.lookBack(ctx, end(p.seen, p.s.state.current.Promoting.ID), &r)
+		last = end(p.seen, p.promotionID())
 	}
+	p.reportFurthest(ctx, last, &r)
 	return r
+}
+
+// promotionID returns the id of the promotion; "" in a dry run before it has begun.
+func (p *promotion) promotionID() string {
+	if promoting := p.s.state.current.Promoting; promoting != nil {
+		return promoting.ID
+	}
+	return ""
 }
 
 // whyBlind returns why the promotion cannot be written to the log.

@@ -22,6 +22,12 @@ import (
 // A master does not learn at once that its epoch was closed. The node that closes it reads the journal after that, and
 // what comes later is no part of the history. So bytes count only if the log still ended here after they were read.
 func (s *follower) applyJournal(ctx context.Context) (there bool, err error) {
+	if s.state.isDry {
+		if _, err := s.source.log.Read(ctx, s.state.current.Applied.Entry.Next()); !errors.Is(err, fs.ErrNotExist) {
+			return false, unreadable(ctx, err)
+		}
+		return s.applyJournalTo(ctx, math.MaxInt64)
+	}
 	if err := s.applyLateJournal(ctx); err != nil {
 		return true, err
 	}
@@ -31,6 +37,9 @@ func (s *follower) applyJournal(ctx context.Context) (there bool, err error) {
 
 // applyJournalTo is applyJournal up to a position of Data.fs, for an epoch that was closed.
 func (s *follower) applyJournalTo(ctx context.Context, limit int64) (there bool, err error) {
+	if s.state.isDry {
+		return true, rehearsal{s}.journal(ctx, limit)
+	}
 	return s.applyFrom(ctx, &s.journals.tail, s.state.current.Applied.Entry, limit, always)
 }
 

@@ -25,6 +25,12 @@ type PromoteOptions struct {
 	// Source is the repository that the node follows, or that a master backs up into. Its epoch is closed and drained,
 	// and the next one begins there. nil: there is none.
 	Source backend.Place
+	// Copies are the other repositories and targets of the database. A standby gets their later transactions too. One
+	// that cannot be read is among PromoteResult.Unknown.
+	Copies []Copy
+	// MustRead refuses, with ErrUnreadable, if Source is missing, empty, unreachable or not read within DrainLimit, or
+	// if another copy fails while its later transactions are applied. Otherwise the promotion goes on without them.
+	MustRead bool
 	// Repository lets a master be promoted whose offer was made at a place that is lost. It is the one that the master
 	// backs up into.
 	Repository backend.Source
@@ -87,16 +93,19 @@ type PromoteResult struct {
 	Clients *node.Clients `json:"zeo_clients,omitempty"`
 	// Lag is the time, in seconds, from the last transaction here to the last that is known.
 	Lag float64 `json:"behind_seconds"`
+	// Unknown are the other copies that this run could not read.
+	Unknown []UnknownCopy `json:"-"`
 	node.PromotionReport
 }
 
 // Promote makes a node the master: it ends the epoch in the log of the source, so that the old master can add nothing,
-// applies everything that is there, begins the next epoch, records the role and runs Exec. A running watch ends.
+// applies everything that is there and in the other copies, begins the next epoch, records the role and runs Exec. A
+// running watch ends.
 //
-// Promote is idempotent. A source that is gone or cannot be written does not prevent it: Undelivered then says that
-// the old master cannot be notified yet. Neither do increments that cannot be applied, which are among Missing, nor
-// a source that hangs. A blob directory that is full, hangs or is not mounted does not either: BlobCheck tells what is
-// missing there. When another host was promoted first, the node stays a standby, and the error is of the kind
+// Promote is idempotent. A source that cannot be written does not prevent it, nor without MustRead one that is gone or
+// hangs: Undelivered then says that the old master cannot be notified yet. Neither do increments that cannot be
+// applied, which are among Missing, nor a blob directory that is full, hangs or is not mounted: BlobCheck tells what
+// is missing there. When another host was promoted first, the node stays a standby, and the error is of the kind
 // Refused. So it is for an entry or a journal of a later format, unless IgnoreLaterFormats is set, and for a source
 // in which no promotion can be decided. A wrong or missing key, and writer.key on a standby, are of the kind Usage.
 //
@@ -189,10 +198,10 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 	}
 	if s.state.current.Promotion.Undelivered == "" {
 		s.announce(ctx)
-		p.findAbandoned(ctx)
 	}
+	p.findAbandoned(ctx)
 	res = promoted(o.Data, s.state.current)
-	res.Applied = s.applied
+	res.Applied, res.Unknown = s.applied, p.unknown
 	return res, nil
 }
 
@@ -240,15 +249,24 @@ func (p *promotion) begin(ctx context.Context) (before node.State, there, master
 	return before, there, master, err
 }
 
-// findAbandoned records the transactions that the promotion has left in the source, if that could be read.
+// findAbandoned records the transactions that the promotion has left in the repositories that it could read.
 func (p *promotion) findAbandoned(ctx context.Context) {
-	if !p.seen.Known || p.blind != nil {
-		return
+	st := p.s.state.current
+	if p.NoDrain && st.Promotion != nil { // a person has given up those in the report
+		acknowledge(p.Data, st.Promotion.Missing, p.Log)
+	}
+
+	var followed backend.Source
+	if len(p.seen.Epochs) > 0 && p.blind == nil {
+		followed = p.s.src
+	}
+	var others []backend.Source
+	for _, c := range p.copies {
+		others = append(others, backend.Answering(c.Place, backend.Limits{}))
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(p.DrainLimit, answerLimit))
 	defer cancel()
-	result, _ := FindAbandoned(ctx, p.Data, p.s.state.current, p.s.src) // check repeats it, and reports a failure
-	result.Keep(ctx, p.Log)
+	FindAbandoned(ctx, p.Data, st, followed, others...).Keep(ctx, p.Log) // check repeats it, and reports a failure
 }
 
 // findMaster reports whether this node is a master, by its state or by the log of its repository, and then makes its

@@ -72,7 +72,7 @@ func (p *publisher) refuseDeciding(why error) error {
 
 // promoteAlone is the command that promotes this node without its source.
 func (p *publisher) promoteAlone() fault.Command {
-	return fault.Run("promote", "--data", p.data, "--from", "EMPTY-DIR")
+	return fault.Run("promote", "--data", p.data, "--from", "EMPTY-DIR", "--outage-limit", "1s")
 }
 
 // refuseKey returns the refusal of a promotion if err is that of a wrong or missing key, and otherwise nil. Unlike an

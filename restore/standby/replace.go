@@ -20,24 +20,32 @@ import (
 func (s *follower) rebuild(ctx context.Context, full repository.Increment) (err error) {
 	own, isOwn := s.fromOwn(ctx, full)
 	seg := segmentOf(ctx, s.src, own)
-	seg.Zeros, err = s.source.zeros(ctx, *full.Entry, s.state.current.Led())
-	if err != nil {
+	if seg.Zeros, err = zerosOf(ctx, s.source, s.state, full); err != nil {
 		return err
 	}
-
-	// The judge compares numbers. They do not cover the commits of a journal, or a fork point that the log no longer
-	// has. And keeps would accept the full backup if a pack has followed the promotion.
-	at := s.state.current.Applied
-	if promoted := history.LeftBehind(seg.Zeros, at.Entry.Epoch, at.LastTID); promoted != nil {
-		how := fmt.Sprintf("it has transactions after %s, which %s did not have when it was promoted",
-			promoted.Promotion.Boundary.LastTID, promoted.Host)
-		return s.state.diverged(how)
-	}
-
 	if isOwn {
 		return s.replaceFromOwn(ctx, seg, full)
 	}
 	return s.replace(ctx, seg)
+}
+
+// zerosOf returns the entries that began the epochs up to a full backup. It refuses a node that has transactions which
+// one of those promotions did not have.
+func zerosOf(ctx context.Context, from *source, state *stateFile, full repository.Increment) (history.Zeros, error) {
+	zeros, err := from.zeros(ctx, *full.Entry, state.current.Led())
+	if err != nil {
+		return nil, err
+	}
+
+	// The judge compares numbers. They do not cover the commits of a journal, or a fork point that the log no longer
+	// has. And keeps would accept the full backup if a pack has followed the promotion.
+	at := state.current.Applied
+	if promoted := history.LeftBehind(zeros, at.Entry.Epoch, at.LastTID); promoted != nil {
+		how := fmt.Sprintf("it has transactions after %s, which %s did not have when it was promoted",
+			promoted.Promotion.Boundary.LastTID, promoted.Host)
+		return nil, state.diverged(how)
+	}
+	return zeros, nil
 }
 
 // replace builds a Data.fs from a full and swaps it in. What a crash leaves after each point:

@@ -39,9 +39,12 @@ func (s *follower) replay(ctx context.Context, first, last history.Name) error {
 		}
 
 		// A delta is verified and becomes pending. Any other entry is applied at once.
-		if isDelta {
+		switch {
+		case isDelta && s.state.isDry:
+			err = rehearsal{s}.delta(ctx, delta)
+		case isDelta:
 			err = s.join(ctx, &pending, delta)
-		} else {
+		default:
 			err = s.apply(ctx, e.Record)
 		}
 		if err != nil {
@@ -61,11 +64,8 @@ func (s *follower) replay(ctx context.Context, first, last history.Name) error {
 
 // join verifies a delta as a part of the step. Data.fs is unchanged.
 func (s *follower) join(ctx context.Context, st *step, seg segment) error {
-	at := st.end(s.state.current.Applied).Position
-	if seg.inc.Start > at {
-		return unusable(fault.New(fault.Gap, "increment %s starts at %d, Data.fs ends at %d", seg.inc.File,
-			seg.inc.Start, at).
-			Remedy("make a full backup on the master and ship it: zodbrepl backup --full"))
+	if err := seg.mustBeginBy(st.end(s.state.current.Applied).Position); err != nil {
+		return err
 	}
 	if st.deltas == 0 {
 		if err := s.beforeReplay(ctx); err != nil {
@@ -178,6 +178,9 @@ func (s *follower) apply(ctx context.Context, r history.Record) error {
 			st.Zeros = append(slices.Clip(st.Led()), r.Entry)
 		}
 		return s.state.write(st)
+	}
+	if s.state.isDry {
+		return rehearsal{s}.full(ctx, incrementOf(r))
 	}
 	if err := s.beforeReplay(ctx); err != nil {
 		return err

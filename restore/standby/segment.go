@@ -40,6 +40,16 @@ func incrementOf(r history.Record) repository.Increment {
 	return inc
 }
 
+// mustBeginBy returns an error if a delta begins after the position at which Data.fs ends.
+func (seg segment) mustBeginBy(end int64) error {
+	if seg.inc.Start <= end {
+		return nil
+	}
+	return unusable(fault.New(fault.Gap, "increment %s starts at %d, Data.fs ends at %d", seg.inc.File, seg.inc.Start,
+		end).
+		Remedy("make a full backup on the master and ship it: zodbrepl backup --full"))
+}
+
 // check reads and verifies the whole segment; Data.fs is unchanged. hash is seeded with the bytes before it. out
 // receives the bytes; the caller reports its errors.
 func (seg segment) check(ctx context.Context, check *filestorage.Checker, hash *repository.EndHasher,

@@ -12,6 +12,7 @@ import (
 type stateFile struct {
 	data      string // path of Data.fs
 	promoting bool   // the command is promote, not watch
+	isDry     bool   // nothing is written: see rehearsal.go
 
 	current node.State // a change in place becomes durable with the next write
 	renewed bool       // the node id in current is not written yet
@@ -33,6 +34,10 @@ func (f *stateFile) identify(ctx context.Context) error {
 
 // write makes st the state, durably. After an error the state is as before.
 func (f *stateFile) write(st node.State) error {
+	if f.isDry {
+		f.current = st
+		return nil
+	}
 	if err := st.Write(f.data); err != nil {
 		return f.unwritable(err)
 	}

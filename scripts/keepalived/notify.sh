@@ -48,6 +48,8 @@ ZODBREPL_BACKUP_START="systemctl start zodbrepl-backup@$database.timer"
 ZODBREPL_BACKUP_STOP="systemctl stop zodbrepl-backup@$database.timer zodbrepl-backup@$database"
 # Not by systemd, which starts no unit while the host shuts down.
 ZODBREPL_LAST_BACKUP="env -u ZODBREPL_CONFIG runuser zope -s /bin/sh -c 'zodbrepl backup --storage $database'"
+# After this time the promotion goes on without a repository that cannot be read: nobody is there to be asked.
+ZODBREPL_OUTAGE_LIMIT=2m
 defaults=${ZODBREPL_DEFAULTS:-/etc/default/zodbrepl}
 # shellcheck source=/dev/null
 [ ! -e "$defaults" ] || . "$defaults"
@@ -83,7 +85,8 @@ as_owner() {
 master() {
 	case $(is) in
 	standby)
-		if ! told=$("$ZODBREPL_BINARY" promote --storage="$database" --exec '' 2>&1 9>&-); then
+		if ! told=$("$ZODBREPL_BINARY" promote --storage="$database" --exec '' \
+			--outage-limit "$ZODBREPL_OUTAGE_LIMIT" 2>&1 9>&-); then
 			say "not promoted: $told"
 			return 1
 		fi

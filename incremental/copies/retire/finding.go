@@ -51,7 +51,7 @@ func (s Site) Finding(ctx context.Context, kind finding.Kind) (p Plan, ok bool) 
 		if err := s.endHolds(ctx, s.readable(), func(h holds.Hold) bool { return h.IsFor(kind) }); err != nil {
 			return err
 		}
-		if s.isSuspected(kind) {
+		if len(p.Problems) == 0 && s.isSuspected(kind) { // beside a finding, the mark names the unexamined copies
 			if err := durable.Remove(hints.UndrainedMark(s.Data)); err != nil {
 				return err
 			}

@@ -39,6 +39,7 @@ func PrintUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, r
 	if len(r.Missing) > 0 {
 		plain.Fprintf(w, "MISSING: later transactions of %s (%d known)\n  because: %s\n", old, lost, r.Missing[0].Why)
 	}
+	PrintUnknownCopies(w, r)
 	PrintBlobCheck(w, r)
 	PrintFormerClients(w, r)
 	steps := []string{"stop ZEO on " + old + ", if it still runs",
@@ -55,6 +56,14 @@ func PrintUnusualPromotion(w io.Writer, r standby.PromoteResult, startBackups, r
 	fmt.Fprintln(w, "next:")
 	for i, step := range steps {
 		plain.Fprintf(w, "  %d. %s\n", i+1, step)
+	}
+}
+
+// PrintUnknownCopies prints the other copies that a promotion could not read, if any.
+func PrintUnknownCopies(w io.Writer, r standby.PromoteResult) {
+	for _, c := range r.Unknown {
+		plain.Fprintf(w, "UNKNOWN: whether %s has later transactions; if so, check reports them once it can read "+
+			"that copy\n  because: %s\n", c.Copy, c.Problem)
 	}
 }
 

@@ -202,6 +202,20 @@ func (d Database) Owner() Database {
 	return owner
 }
 
+// OfData returns the database with the configuration turned on again, if paths on the command line have turned it off:
+// its Configured is the database that has the command's Data.fs. A promotion needs every copy.
+func (d Database) OfData() Database {
+	if d.of.Selected != nil {
+		return d
+	}
+	all, _ := d.Site.Databases() // a command with paths needs no configuration
+	if i := slices.IndexFunc(all, func(s Settings) bool { return IsSamePath(s.Data, d.Data) }); i >= 0 {
+		d.Configured, d.of.Selected = all[i], &all[i]
+		d.Key = cmp.Or(d.Key, all[i].Key)
+	}
+	return d
+}
+
 // State returns the role and position of a Data.fs. It is the zero State if data is "", or has no state file.
 func (s Site) State(data string) (st node.State, err error) {
 	if data != "" {
