@@ -220,7 +220,7 @@ func (r *run) save(ctx context.Context, seen observation, isSuspect bool) (done 
 // describe reports the increment that was published last.
 func (o *outcome) describe(inc repository.Increment) {
 	d := inc.Entry.Data
-	o.Action, o.Reason, o.File, o.OldFile, o.Unasked = string(inc.Kind), d.Reason, d.File, o.oldFile, o.unasked
+	o.Action, o.Reason, o.File, o.OldFile, o.Unasked = string(inc.Kind), d.Why(), d.File, o.oldFile, o.unasked
 	o.Start, o.Transactions, o.StoredSize = d.Start, d.Transactions, d.StoredSize
 	o.AfterPack = o.unasked && o.isPacked && o.likeness == continuity.Intact
 	o.Blobs, o.BlobBytes = inc.BlobCount()

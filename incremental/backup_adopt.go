@@ -128,6 +128,11 @@ func (t *tidying) adoptFrom(ctx context.Context, c repository.Chain, first int) 
 			d.Chain = t.last.Entry.Data.Chain
 		}
 		e.Data = d
+		if e.Kind == history.Full {
+			if err := t.markRollback(ctx, e, t.last, t.Replaced || t.dir.Hint.Rollback == d.File); err != nil {
+				return err
+			}
+		}
 		if d.Blobs != nil {
 			err := t.dir.KeepList(ctx, d.Blobs.File)
 			if err == nil {

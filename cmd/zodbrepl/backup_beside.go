@@ -89,28 +89,13 @@ func (b *backup) isRolledBack(ctx context.Context) bool {
 }
 
 // recordRollback is --replaced for a Data.fs that went back. No journal can continue, so the service waits meanwhile.
-// The standbys are told first, since the full backup may take long.
 func (b *backup) recordRollback(ctx context.Context, backUp func() (backupDocument, error)) (backupDocument, error) {
 	resume, err := stopBackups(ctx, b.Data, b.base.Repository, "backup --replaced")
 	if err != nil {
 		return backupDocument{}, err
 	}
 	defer resume()
-
-	n, err := b.newNotice(ctx)
-	if err != nil {
-		return backupDocument{}, err
-	}
-	n.After = b.ownLog(ctx).Hint().Head.Name
-	if err := b.announce(ctx, n); err != nil {
-		return backupDocument{}, err
-	}
-
-	doc, err := backUp()
-	if err == nil || doc.Action == "" {
-		b.withdraw(ctx)
-	}
-	return doc, err
+	return backUp()
 }
 
 // inTurnWithLive calls ship until no shipment of the live backup is in its way, and adds up the results. It has no

@@ -101,16 +101,10 @@ func commitBesideABackup(t *testing.T, s *liveSite) {
 	s.run(0, "verify -r READ")
 }
 
-func TestARollbackByHandIsAnnouncedToTheStandbys(t *testing.T) {
+func TestTheStandbysFollowARollbackByHand(t *testing.T) {
 	s := newBadDay(t, "directory")
 	require.NoError(t, os.WriteFile(s.data, s.goodData, 0o640))
-	isAnnounced := false
-	ctx := crashpoint.WithWrapper(t.Context(), func(p backend.Place) backend.Place {
-		isAnnounced = len(s.notices()) == 1
-		return p
-	})
-	var out bytes.Buffer
-	require.Zero(t, runUntil(ctx, []string{"zodbrepl", "backup", "--replaced"}, &out, &out), &out)
-	require.True(t, isAnnounced)
-	require.Empty(t, s.notices())
+	s.run(0, "backup --replaced")
+	s.requireFollowing()
+	require.FileExists(t, "b/Data.fs.diverged-"+s.good.String())
 }

@@ -66,6 +66,27 @@ func optionsForBackups(c *app.Common, repository string) (options []any) {
 	return options
 }
 
+// savedOptions returns the options with which a command reads a saved file: a whole Data.fs, or its end.
+func savedOptions(c *app.Common, saved string, isWhole bool) []any {
+	options := []any{"-f", saved}
+	switch {
+	case isWhole:
+		return options
+	case c.Storage != "" && c.DB.Configured.Has(c.DB.From):
+		return append(options, optionsForBackups(c, "")...)
+	}
+	return append(options, optionsForBackups(c, c.From)...)
+}
+
+// summarise returns all items, for the listing of the saved file that the options source read.
+func (l *lostWork) summarise(source []any) string {
+	l.source = source
+	l.addCommands()
+	var text strings.Builder
+	l.print(&text, len(l.Items))
+	return text.String()
+}
+
 // addCommands gives each item the commands that get it out of the saved file.
 func (l lostWork) addCommands() {
 	for i, it := range l.Items {

@@ -48,7 +48,7 @@ Repositories of repozo can be recovered too.
 --in-place takes the site back, or restores a lost Data.fs. Stop ZEO first;
 the service may keep running. It backs up the last commits, lists the items
 that it undoes, replaces the configured Data.fs and its blobs, and records
-and ships the rollback. Then each standby needs rejoin. If it is interrupted,
+and ships the rollback. Each standby follows by itself. If it is interrupted,
 the same command finishes the work. With --dry-run, ZEO may be running.
 
 At a terminal, without --at, recover shows the last transactions and asks for

@@ -11,7 +11,7 @@ import (
 	"zodbrepl/restore/integrity"
 )
 
-// runSeveralInPlace recovers all databases to one recovery point. Their notices stay until the last one is recovered,
+// runSeveralInPlace recovers all databases to one recovery point. Their intents stay until the last one is recovered,
 // so that the run after an interruption gives the others the same point.
 func runSeveralInPlace(ctx context.Context, r *app.Request) error {
 	var all []*inPlace

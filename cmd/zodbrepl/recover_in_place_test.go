@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -44,16 +43,10 @@ func newBadDay(t *testing.T, kind string) *badDay {
 	s.last = s.store(graphtest.SmallTree(docsOID, "a.pdf", fileOID))
 	s.atLast = s.read(s.data)
 	require.NoError(t, s.g.Close())
-
-	was := rollbackPoll
-	rollbackPoll = 10 * time.Millisecond
-	t.Cleanup(func() { rollbackPoll = was })
 	return s
 }
 
 func (s *badDay) undo() string { return "recover --in-place --at " + s.good.String() }
-
-func (s *badDay) notices() []string { return s.stored(`/rollback\.notice$`) }
 
 // killAt runs a command line up to a crash point.
 func killAt(t *testing.T, point, line string) {
@@ -76,8 +69,8 @@ func (s *badDay) requireUndone() {
 
 	aside, _ := filepath.Glob("a/*replaced*")
 	require.Empty(s.t, aside)
-	require.Empty(s.t, s.stored(`\.(notice|quarantine)$`))
-	require.NoFileExists(s.t, "repo/findings/rollback.notice")
+	require.Empty(s.t, s.stored(`\.quarantine$`))
+	require.NoFileExists(s.t, s.data+intentExt)
 }
 
 func (s *badDay) requireFollowing() {
@@ -88,7 +81,7 @@ func (s *badDay) requireFollowing() {
 	require.True(s.t, same(s.t, s.data, "b/Data.fs"))
 }
 
-func TestARecoveryInPlaceUndoesTheLastCommitsAndTheStandbyRejoins(t *testing.T) {
+func TestARecoveryInPlaceUndoesTheLastCommitsAndTheStandbyFollows(t *testing.T) {
 	for _, kind := range testkit.Size([]string{"encrypted directory"}, offsiteKinds) {
 		t.Run(kind, func(t *testing.T) {
 			s := newBadDay(t, kind)
@@ -102,9 +95,13 @@ func TestARecoveryInPlaceUndoesTheLastCommitsAndTheStandbyRejoins(t *testing.T) 
 
 			report := s.run(0, s.undo())
 			require.Regexp(t, `(?s)^to undo: 2 transactions.*/docs/page .*\nrecovered `, report)
-			require.Regexp(t, `\*\.zec.*\n.* on b: zodbrepl rejoin\n$`, report)
+			require.Regexp(t, `the standbys \(b\) follow by themselves`, report)
 			s.requireUndone()
-			require.Contains(t, s.run(0, "rejoin"+asStandby), "removed from Data.fs: 1 transaction")
+			require.Contains(t, s.run(0, "watch --once"+asStandby), "followed a rollback")
+			saved := "b/Data.fs.diverged-" + s.good.String()
+			require.Contains(t, string(s.read(saved+".txt")), "these transactions changed")
+			require.Len(t, blobsIn(t, saved+".blobs"), 1)
+			require.Regexp(t, `note +\S+diverged-\w+ has transactions.*\n.*rm -rf`, s.run(0, "status"+asStandby))
 			require.Contains(t, s.run(0, "rejoin"+asStandby), "nothing to do")
 			s.requireFollowing()
 			s.run(0, "check")
@@ -113,7 +110,7 @@ func TestARecoveryInPlaceUndoesTheLastCommitsAndTheStandbyRejoins(t *testing.T) 
 }
 
 func TestTheSameCommandFinishesARecoveryInPlace(t *testing.T) {
-	points := []string{"rollback announced", "commits saved", "rollback planned", "built", "unindexed", "renamed",
+	points := []string{"rollback intended", "commits saved", "rollback planned", "built", "unindexed", "renamed",
 		"recovered in place", "rollback shipped"}
 	for _, point := range testkit.Size([]string{"built", "renamed", "rollback shipped"}, points) {
 		t.Run(point, func(t *testing.T) {
@@ -138,7 +135,7 @@ func TestTheSameCommandKeepsTheCommitsOfAServerThatStartedAfterAnInterruption(t 
 	require.Contains(t, s.run(0, s.undo()), "keeps the commits that were made since")
 	testkit.RequireSame(t, own, s.read(s.data))
 	s.requireRecovered("-r READ")
-	require.Empty(t, s.notices())
+	require.NoFileExists(t, s.data+intentExt)
 }
 
 // lastButOne makes the state before the last commit the good one.
@@ -207,7 +204,7 @@ func TestNoDatabaseIsRecoveredInPlaceWhileTheServerOfAnotherRuns(t *testing.T) {
 
 	require.Contains(t, said(t, 75, "recover --in-place --at 10:05"), "database other")
 	require.Greater(t, sizeOfData(t, "main"), first)
-	require.NoFileExists(t, "main/repo/findings/rollback.notice")
+	require.NoFileExists(t, "main/Data.fs"+intentExt)
 	said(t, 2, "recover --in-place --at before:latest")
 	said(t, 0, "recover --in-place --at 10:05 --storage main")
 	require.Equal(t, first, sizeOfData(t, "main"))
@@ -220,7 +217,7 @@ func TestARecoveryInPlaceRefusesWithoutAChange(t *testing.T) {
 		s.run(code, "recover --in-place "+line)
 	}
 	testkit.RequireSame(t, s.atLast, s.read(s.data))
-	require.Empty(t, s.notices())
+	require.NoFileExists(t, s.data+intentExt)
 
 	s.blobSite = blobSite{t, "b/Data.fs", "b/blobs", plainBlob}
 	s.configure("targets: ['WRITE']\nfrom: 'READ'\nnode-name: b")
@@ -252,7 +249,7 @@ func TestARecoveryInPlaceKeepsTheCommitsThatCannotBeBackedUp(t *testing.T) {
 	own := s.read(s.data)
 	refusal := s.run(5, s.undo())
 	testkit.RequireSame(t, own, s.read(s.data))
-	require.Empty(t, s.notices())
+	require.NoFileExists(t, s.data+intentExt)
 
 	s.run(0, stepIn(t, refusal, "recover --discard"))
 	testkit.RequireSame(t, s.goodData, s.read(s.data))
@@ -288,39 +285,28 @@ func TestATargetThatIsDownGetsTheRollbackLater(t *testing.T) {
 
 	require.NoError(t, os.Rename(s.dir+".away", s.dir))
 	s.run(0, "backup")
-	s.run(0, "rejoin"+asStandby)
 	s.requireFollowing()
 }
 
-func TestRejoinWaitsForARollbackThatIsOnItsWay(t *testing.T) {
-	for _, point := range []string{"rollback announced", "recovered in place"} {
-		t.Run(point, func(t *testing.T) {
-			s := newBadDay(t, "encrypted directory")
-			killAt(t, point, s.undo())
-			require.Contains(t, s.run(75, "rejoin --timeout 1ms"+asStandby), "the rollback has not reached")
-			require.Contains(t, s.run(0, "rejoin --dry-run"+asStandby), "a rollback is on its way")
-
-			rejoin := s.start("rejoin" + asStandby)
-			until(t, "rejoin waits", func() bool { return strings.Contains(rejoin.stderr.String(), "waiting for") })
-			s.run(0, s.undo())
-			require.NoError(t, <-rejoin.ended, rejoin.stderr.String())
-			s.requireFollowing()
-		})
+func TestTheNoticeOfAnEarlierReleaseDoesNoHarm(t *testing.T) {
+	s := newBadDay(t, "directory")
+	notice := fmt.Sprintf(`{"format": 1, "host": "a", "announced_at": "2024-03-01T10:00:00Z", "epoch": 1,
+		"horizon_tid": %q, "given_at": "before:latest", "exact_at": %q}`, s.last, s.good)
+	for _, dir := range []string{"repo", s.dir} {
+		require.NoError(t, os.MkdirAll(dir+"/findings", 0o750))
+		require.NoError(t, os.WriteFile(dir+"/"+releasedIntent, []byte(notice), 0o640))
 	}
+	require.Contains(t, s.run(0, "rejoin"+asStandby), "nothing to do")
+
+	require.Contains(t, s.run(0, "recover --in-place --at before:latest"), "continuing an interrupted recovery")
+	testkit.RequireSame(t, s.goodData, s.read(s.data))
+	require.NoFileExists(t, "repo/"+releasedIntent)
+	s.requireFollowing()
+	s.run(0, "check")
+	s.run(0, "verify -r READ")
 }
 
-func TestANoticeThatNobodyWithdrawsLapses(t *testing.T) {
-	for _, point := range []string{"rollback announced", "rollback planned"} {
-		s := newBadDay(t, "directory")
-		killAt(t, point, s.undo())
-		s.upload(12, "the site goes on")
-		s.run(0, "backup")
-		require.NotEmpty(t, s.notices())
-		require.Contains(t, s.run(0, "rejoin --timeout 1ms"+asStandby), "nothing to do", point)
-	}
-}
-
-func TestAStandbyThatLagsSkipsTheUndoneCommits(t *testing.T) {
+func TestAStandbyThatLagsFollowsARollback(t *testing.T) {
 	for _, lag := range []int{0, 1} { // before the recovery point, in commits
 		s := newBadDay(t, "directory")
 		if s.good = s.lastButOne(); lag > 0 {
@@ -328,7 +314,6 @@ func TestAStandbyThatLagsSkipsTheUndoneCommits(t *testing.T) {
 			s.upload(12, "undone")
 		}
 		s.run(0, s.undo())
-		s.run(0, "rejoin"+asStandby)
 		s.requireFollowing()
 	}
 }
@@ -343,22 +328,7 @@ func TestARollbackGoesBackBeforeAPack(t *testing.T) {
 
 	s.run(0, s.undo())
 	s.requireUndone()
-	s.run(0, "rejoin"+asStandby)
 	s.requireFollowing()
-}
-
-func TestRejoinTakesNoPackForARollback(t *testing.T) {
-	s := newContentSite(t, "directory")
-	s.store(graphtest.Item(pageOID, "title", "Another title"))
-	empty := s.store()
-	s.run(0, "backup")
-	s.run(0, "watch --once"+asStandby)
-	require.NoError(t, s.g.Pack(empty))
-	last, err := lastOf(t.Context(), s.data)
-	require.NoError(t, err)
-	require.Less(t, last, empty, "the pack has removed the last transaction")
-	s.run(0, "backup")
-	require.Contains(t, s.run(0, "rejoin"+asStandby), "nothing to do")
 }
 
 func TestTheReleasedUnitsKeepRunningThroughARecoveryInPlace(t *testing.T) {
@@ -369,12 +339,10 @@ func TestTheReleasedUnitsKeepRunningThroughARecoveryInPlace(t *testing.T) {
 
 	s.run(0, s.undo())
 	s.requireUndone()
-	s.run(0, "rejoin"+asStandby)
-	require.Error(t, <-watch.ended)
-
-	s.start("watch --interval 50ms" + asStandby)
 	s.upload(20, "after the rollback")
 	until(t, "the next commit on the standby", func() bool { return same(t, s.data, "b/Data.fs") })
+	require.Contains(t, s.run(0, "rejoin"+asStandby), "nothing to do")
+	s.stop(watch)
 	s.stop(live)
 }
 
@@ -394,11 +362,10 @@ func TestTheServicesKeepRunningThroughARecoveryInPlace(t *testing.T) {
 	goOn()
 	require.Contains(t, standby.must("rejoin", "--dry-run"), "nothing to do")
 
-	require.Contains(t, master.must("recover", "--in-place", "--at", good.String()), "on bms2: zodbrepl rejoin")
-	report := standby.must("rejoin")
-	require.Contains(t, report, "removed from Data.fs: 1 transaction")
-	require.NotContains(t, report, "zodbrepl watch")
+	require.Contains(t, master.must("recover", "--in-place", "--at", good.String()), "(bms2) follow")
 	goOn()
+	require.FileExists(t, standby.data+".diverged-"+good.String())
+	require.Contains(t, standby.must("rejoin"), "nothing to do")
 
 	master.must("backup", "--full")
 	goOn()
@@ -408,7 +375,6 @@ func TestTheServicesKeepRunningThroughARecoveryInPlace(t *testing.T) {
 	require.NoError(t, os.WriteFile(master.data, goodData, 0o640))
 	master.awaitCheck("rolled back")
 	master.must("backup", "--replaced")
-	standby.must("rejoin")
 	goOn()
 	master.awaitCheck("ZODBREPL OK")
 	standby.awaitCheck("ZODBREPL OK")

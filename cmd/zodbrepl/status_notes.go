@@ -2,15 +2,29 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/coverage"
 	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/diff"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/node"
+	"zodbrepl/restore/surplus"
 )
+
+// savedNotes returns a note for each file in which rejoin or watch has saved transactions.
+func savedNotes(data string) (notes []coverage.Note) {
+	files, _ := diff.Saved(data) // the status reports a directory that cannot be read
+	slices.Sort(files)
+	for _, file := range files {
+		notes = append(notes, coverage.Note{Kind: "saved-transactions", Repository: file,
+			Message: "has transactions that a rollback or a failover has removed", Remedy: surplus.RemovalStep(file)})
+	}
+	return notes
+}
 
 // siteNotes returns the notes about a master's settings. They need no request to a target.
 func (o observed) siteNotes(ctx context.Context, s monitor.Status, st node.State) (notes []coverage.Note) {

@@ -36,6 +36,11 @@ A new full backup is restored beside Data.fs and then replaces it. watch
 holds ZODB's lock, so that no ZEO server opens Data.fs for writing. A
 read-only FileStorage may open it.
 
+After a rollback that the master has recorded (recover --in-place, backup
+--replaced), watch saves the undone transactions and their blobs in
+DATA.FS.diverged-TID, as rejoin does, and follows. If it cannot save them, it
+exits with code 5.
+
 When this node is promoted, a running watch exits with code 0. It refuses to
 start, and a running one exits, if
  - this node was promoted before,
@@ -168,6 +173,10 @@ func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error
 	if !o.once { // else its error is recorded like that of any command
 		record := func(err error) { app.RecordDamage(ctx, &o.Common, log, err) }
 		w.Observer = damageObserver{Observer: replays, steps: o.Advisor(), record: record, last: new(fault.Tracker)}
+	}
+	w.Summary = func(ctx context.Context, u standby.Undone) string {
+		lost := lostWork{Work: findLostWork(ctx, o.NewProgress(out), w.Data, u.After), isUndone: true}
+		return lost.summarise(savedOptions(&o.Common, u.Saved, u.IsWhole))
 	}
 	w.CompleteCommand = o.Advisor().Complete
 	if o.BeforeReplay != "" {

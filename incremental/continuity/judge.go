@@ -209,6 +209,6 @@ func (v Verdict) Refusal(data, repo, blobs string) *fault.Error {
 	return fault.New(ErrSharesNothing, "%s shares no transaction with the repository %s: it is another database, or "+
 		"packs have removed every backed-up transaction", data, repo).
 		Remedy("if this is another database, %s\n"+
-			"if this is the same database, start a new chain; each standby must then rejoin: %s",
+			"if this is the same database, start a new chain, which each standby follows: %s",
 			fault.NextStep(another), fault.Run("backup", "--replaced"))
 }

@@ -4,14 +4,12 @@ import (
 	"compress/gzip"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"os/user"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -65,20 +63,11 @@ func (p *preflight) checkServer(v *triage.List) {
 	if err != nil {
 		fail(v, err)
 	}
-	if held && !isZodbrepl(pid) { // such as a watch
+	if held && !node.IsZodbrepl(pid) { // such as a watch
 		e := &filestorage.LockedError{Path: p.Data + ".lock", PID: pid}
 		v.Note(triage.Critical, "stop that process and disable its automatic start: no ZEO server may run on a "+
 			"standby (to identify the process: "+e.Find()+")", "%s", e)
 	}
-}
-
-// isZodbrepl reports whether a process is this program. One that was started as /proc/self/exe, as the jobs of the
-// service are, has the name only in its command line.
-func isZodbrepl(pid int) bool {
-	name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-	program, _, _ := strings.Cut(string(line), "\x00")
-	return strings.TrimSpace(string(name)) == "zodbrepl" || filepath.Base(program) == "zodbrepl"
 }
 
 // checkAccount finds out whether this account owns the database, and whether a standby may write it.

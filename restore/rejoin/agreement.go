@@ -1,7 +1,6 @@
 package rejoin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/restore/node"
+	"zodbrepl/restore/surplus"
 )
 
 // findChain lists the entries from the full of the newest chain to its newest increment, in their order. If one is
@@ -113,24 +113,10 @@ func (r *rejoin) blame(ctx context.Context, file string, err error) error {
 	return node.Unreadable(e)
 }
 
-// transactions yields those of Data.fs from a position on, up to damage.
-func (r *rejoin) transactions(ctx context.Context, from int64) iter.Seq2[filestorage.Transaction, error] {
-	return func(yield func(filestorage.Transaction, error) bool) {
-		for t, err := range r.file.Transactions(from) {
-			if _, damaged := errors.AsType[*filestorage.CorruptError](err); damaged {
-				return
-			}
-			if !yield(t, cmp.Or(err, ctx.Err())) {
-				return
-			}
-		}
-	}
-}
-
 // lastCommit returns the last commit boundary of Data.fs at or after from and not after the position limit.
 func (r *rejoin) lastCommit(ctx context.Context, from history.Boundary, limit int64) (history.Boundary, error) {
 	last := from
-	for t, err := range r.transactions(ctx, from.Position) {
+	for t, err := range surplus.Transactions(ctx, r.file, from.Position) {
 		if err != nil || t.End() > limit {
 			return last, err
 		}

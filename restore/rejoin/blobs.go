@@ -2,9 +2,7 @@ package rejoin
 
 import (
 	"context"
-	"iter"
 
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
@@ -20,7 +18,7 @@ func (r *rejoin) findBlobs(ctx context.Context) error {
 		return nil
 	}
 	var err error
-	r.only, err = r.namedBlobs(ctx, max(r.res.Common.Position, r.file.First()), r.ext.End)
+	r.only, err = r.surplus().NamedBlobs(ctx, max(r.res.Common.Position, r.file.First()), r.ext.End)
 	if err != nil {
 		return err
 	}
@@ -28,24 +26,6 @@ func (r *rejoin) findBlobs(ctx context.Context) error {
 		r.res.Only.Blobs++
 	}
 	return nil
-}
-
-// namedBlobs returns the blobs that Data.fs names between two positions. Without a blob directory those of transformed
-// records are not known; nothing removes them then.
-func (r *rejoin) namedBlobs(ctx context.Context, from, to int64) (iter.Seq2[blob.Blob, error], error) {
-	if r.Blobs == "" {
-		return incremental.NamedBlobs(ctx, r.file, from, to)
-	}
-	in := blob.InDirectory(r.Blobs)
-	return incremental.FindBlobs(ctx, r.file, from, to, func(id blob.ID) (bool, error) {
-		has, err := in(id)
-		if err != nil {
-			err = fault.New(nil, "").Because(err).Keeping("Data.fs is unchanged").
-				Remedy("mount the blob directory\n" +
-					"if the blobs are lost, run rejoin without --blobs")
-		}
-		return has, err
-	})
 }
 
 // keepBlobs gives the blobs that only this node has a place beside their transactions. It lists them, and when the
@@ -66,13 +46,13 @@ func (r *rejoin) keepBlobs(ctx context.Context) error {
 	}
 	named := r.only
 	if r.res.Way == Full {
-		common, err := r.namedBlobs(ctx, r.file.First(), r.res.Common.Position)
+		common, err := r.surplus().NamedBlobs(ctx, r.file.First(), r.res.Common.Position)
 		if err != nil {
 			return err
 		}
 		named = blob.Merge(r.only, common)
 	}
-	lacking, err := standby.KeepBlobs(ctx, r.Blobs, r.res.Saved, r.only)
+	lacking, err := r.surplus().SaveBlobs(ctx, r.res.Saved, r.only)
 	switch {
 	case err != nil:
 	case lacking > 0 && lacking == r.res.Only.Blobs && r.blobsOf().ID == "": // else watch knows the directory
@@ -87,9 +67,6 @@ func (r *rejoin) keepBlobs(ctx context.Context) error {
 	if err != nil {
 		return fault.Unwritable(r.res.Saved+diff.BlobsExt, err, "run rejoin again").
 			Keeping("Data.fs and %s are unchanged", r.Blobs)
-	}
-	if lacking > 0 {
-		r.Log.Warn("blobs of the saved transactions are missing", "directory", r.Blobs, "blobs", lacking)
 	}
 	for range named {
 		r.res.SavedBlobs = r.res.Saved + diff.BlobsExt

@@ -7,7 +7,6 @@ import (
 	"os"
 
 	"zodbrepl/filestorage"
-	"zodbrepl/incremental/rollback"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
@@ -16,7 +15,7 @@ import (
 
 // lock keeps servers, watches and the promotion of a standby from Data.fs until release is called. A dry run keeps
 // nobody away: a ZEO server that is started meanwhile must get the lock. Then release fails, as the answer may be
-// wrong.
+// wrong. Beside a running watch, rejoin takes no lock either, and can only find that there is nothing to do.
 func (r *rejoin) lock(ctx context.Context) (release func() error, err error) {
 	_, noData := os.Lstat(r.Data)
 	_, noState := os.Lstat(node.StatePath(r.Data))
@@ -27,6 +26,9 @@ func (r *rejoin) lock(ctx context.Context) (release func() error, err error) {
 	if node.PromotionUnderWay(r.Data) {
 		return nil, node.SteppedAside(r.Data)
 	}
+	if r.watched = r.lockOfWatch(ctx); r.watched != nil {
+		return func() error { return nil }, nil
+	}
 	if r.DryRun {
 		return func() error { return r.unused(ctx) }, r.unused(ctx)
 	}
@@ -35,6 +37,18 @@ func (r *rejoin) lock(ctx context.Context) (release func() error, err error) {
 		return nil, node.LockRefusal(ctx, r.Data, err)
 	}
 	return lock.Release, nil
+}
+
+// lockOfWatch returns the refusal of the lock if this is a standby, and this program holds it. Otherwise it is nil.
+func (r *rejoin) lockOfWatch(ctx context.Context) error {
+	err := r.unused(ctx)
+	if locked, ok := errors.AsType[*filestorage.LockedError](err); !ok || !node.IsZodbrepl(locked.PID) {
+		return nil
+	}
+	if st, _, _ := node.ReadState(ctx, r.Data); st.Role != node.Standby {
+		return nil
+	}
+	return err
 }
 
 func (r *rejoin) unused(ctx context.Context) error {
@@ -71,7 +85,7 @@ func (r *rejoin) nothing(err error) error {
 // kept all the same.
 func (r *rejoin) open(ctx context.Context) (err error) {
 	how := os.O_RDWR
-	if r.DryRun {
+	if r.DryRun || r.watched != nil {
 		how = os.O_RDONLY
 	}
 	if r.osf, err = durable.Open(r.Data, how, 0); err == nil {
@@ -94,12 +108,15 @@ func (r *rejoin) open(ctx context.Context) (err error) {
 	return err
 }
 
-// follows reports whether a watch of this standby continues by itself: none has found a divergence, Data.fs agrees
-// with the state, and the master has not gone back since.
+// follows reports whether a watch of this standby continues by itself: none has found a divergence, and Data.fs
+// agrees with the state. A watch follows a recorded rollback, too.
 func (r *rejoin) follows(ctx context.Context) (bool, error) {
 	st := r.state
 	if st.Rejoin.IsPending() || st.Condition.Name == node.ConditionDiverged {
 		return false, nil // a divergence may show only when a full has been read
+	}
+	if r.watched != nil { // it has compared them, and may be writing
+		return true, nil
 	}
 	if st.Applied.Position == 0 {
 		return r.size == 0, nil
@@ -109,15 +126,5 @@ func (r *rejoin) follows(ctx context.Context) (bool, error) {
 		r.Log.Info("this standby has left the history of the source", "data", r.Data, "err", err)
 		return false, nil
 	}
-	if err != nil {
-		return false, err
-	}
-
-	if r.newest.Entry == nil || r.newest.Data.Chain.Compare(st.Applied.Entry.Name) <= 0 { // it saves a listing
-		return true, nil
-	}
-	if r.isRolledBack, err = rollback.Arrived(ctx, r.Source, st.Applied.Boundary, r.file); err != nil {
-		return false, node.Unreadable(err)
-	}
-	return !r.isRolledBack, nil
+	return err == nil, err
 }

@@ -46,6 +46,9 @@ func (r *rejoin) plan(ctx context.Context) error {
 			return nil
 		}
 	}
+	if r.watched != nil {
+		return r.watched
+	}
 	if !found {
 		return r.lacks("an increment that leads to " + head.Path())
 	}
@@ -63,9 +66,7 @@ func (r *rejoin) plan(ctx context.Context) error {
 	}
 	at := newest.Ref()
 	if applied := r.res.Applied; applied != nil {
-		if !r.isRolledBack {
-			r.advance(ctx, head, applied)
-		}
+		r.advance(ctx, head, applied)
 		at = applied.Entry
 	}
 	r.zeros, err = r.log.Zeros(ctx, at)

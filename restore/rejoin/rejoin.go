@@ -155,7 +155,9 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 	if err != nil || o.DryRun {
 		return r.res, err
 	}
-	r.res.Next = cmp.Or(o.Next, r.watch())
+	if r.watched == nil {
+		r.res.Next = cmp.Or(o.Next, r.watch())
+	}
 	if r.res.Way == Nothing {
 		return r.res, nil
 	}
@@ -175,8 +177,7 @@ type rejoin struct {
 	res       Result
 	state     node.State
 	stateless bool
-	// isRolledBack: the entries after those that this standby has applied lead to a rollback, so it must skip them.
-	isRolledBack bool
+	watched   error // the refusal of the lock that a running watch holds; nil: there is none
 
 	osf    *os.File          // nil: no file
 	file   *filestorage.File // nil: no file, or one that is no Data.fs

@@ -24,6 +24,7 @@ import (
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
+	"zodbrepl/restore/surplus"
 )
 
 // packedExt and a Unix time are the extension of a list of blobs that a pack may have removed at that time.
@@ -162,7 +163,7 @@ func (r *retiredBlobs) removeRetired(ctx context.Context, file *filestorage.File
 	return nil
 }
 
-// removeListed releases the blobs of a list that Data.fs does not name. A Data.fs that rejoin has saved may name them:
+// removeListed releases the blobs of a list that Data.fs does not name. A saved Data.fs may name them:
 // they get a second name beside it first. Where that cannot be, they stay, and are listed anew.
 func (r *retiredBlobs) removeListed(ctx context.Context, own *filestorage.File, st node.State, path string) error {
 	named, err := incremental.FindBlobs(ctx, own, filestorage.MagicSize, st.Applied.Position,
@@ -183,7 +184,7 @@ func (r *retiredBlobs) removeListed(ctx context.Context, own *filestorage.File, 
 		}
 		if !onOneDisk(filepath.Dir(file), st.Blobs.Directory) {
 			stay = append(stay, theirs)
-		} else if _, err := KeepBlobs(ctx, st.Blobs.Directory, file, theirs); err != nil {
+		} else if _, err := surplus.KeepBlobs(ctx, st.Blobs.Directory, file, theirs); err != nil {
 			return err
 		}
 	}
@@ -244,66 +245,6 @@ func (r *retiredBlobs) namedBySaved(ctx context.Context, file string, list iter.
 		return list, nil
 	}
 	return blob.Without(list, blob.Without(list, named)), nil // what both have
-}
-
-// KeepBlobs gives those of a list that a blob directory has a second name beside a saved Data.fs. Where that cannot
-// be, it copies them. After it they survive a power failure there. It returns how many the directory lacks.
-func KeepBlobs(ctx context.Context, dir, saved string, list iter.Seq2[blob.Blob, error]) (lacking int64, err error) {
-	some := false
-	for _, err := range list {
-		if err != nil {
-			return 0, err
-		}
-		some = true
-		break
-	}
-	if !some {
-		return 0, nil
-	}
-	from, err := blob.OpenDirectory(dir)
-	if err != nil {
-		return 0, err
-	}
-	defer from.Close()
-	tree, err := makeLike(saved+diff.BlobsExt, dir)
-	if err != nil {
-		return 0, err
-	}
-	defer tree.Close()
-	for b, err := range tree.Put(ctx, list, from, blob.Options{Link: true, Unread: true}) {
-		switch {
-		case b.State == blob.Missing:
-			lacking++
-		case err != nil:
-			return lacking, err
-		}
-	}
-	return lacking, ctx.Err()
-}
-
-// makeLike makes a blob directory that has the rights of another: its blobs can be linked then.
-func makeLike(path, other string) (*blob.Tree, error) {
-	like, err := os.Stat(other)
-	if err == nil {
-		err = filestorage.MakeBlobDir(path, filestorage.Bushy)
-	}
-	if err != nil {
-		return nil, err
-	}
-	for _, dir := range []string{path, filepath.Join(path, filestorage.Bushy.Temp())} {
-		d, err := durable.OpenDir(dir)
-		if err != nil {
-			return nil, err
-		}
-		err = durable.SetRights(d, like, like.Mode()&(fs.ModePerm|fs.ModeSetgid))
-		if d.Close(); err != nil {
-			return nil, err
-		}
-	}
-	if err := shareMarks(path); err != nil {
-		return nil, err
-	}
-	return blob.OpenDirectory(path)
 }
 
 // onOneDisk reports whether two directories are on one file system.

@@ -40,6 +40,7 @@ type follower struct {
 	ignoresLater bool
 	allowed      func(context.Context) error
 	before       func(context.Context) error
+	summary      func(context.Context, Undone) string
 	version      string
 	observer     Observer
 	logger       *slog.Logger
@@ -52,6 +53,7 @@ type follower struct {
 
 	acceptance string        // the id that an offer of the master must name, "" when none is accepted
 	noDrain    bool          // a promotion does without what is not applied
+	rollback   history.Name  // the newest one that a promotion has seen in a log
 	undrained  error         // why a promotion has not applied the journal to its end
 	patience   time.Duration // how long the source may take to show an increment that was being applied; 0: a day
 }
@@ -71,10 +73,11 @@ type followerOptions struct {
 	spool         int  // WatchOptions.Spool
 	accepts       bool // the node takes over when the master offers its role
 	blobs         BlobOptions
-	searchesBlobs bool                        // see blobCopier.searches
-	readers       Readers                     // nil: none
-	allowed       func(context.Context) error // called before each replay, unless nil; an error prevents it
-	before        func(context.Context) error // WatchOptions.BeforeReplay
+	searchesBlobs bool                                 // see blobCopier.searches
+	readers       Readers                              // nil: none
+	allowed       func(context.Context) error          // called before each replay, unless nil; an error prevents it
+	before        func(context.Context) error          // WatchOptions.BeforeReplay
+	summary       func(context.Context, Undone) string // WatchOptions.Summary
 
 	// For a promotion:
 	promoting    bool
@@ -117,6 +120,7 @@ func newFollower(o followerOptions) *follower {
 		ignoresLater: o.ignoresLater,
 		allowed:      o.allowed,
 		before:       o.before,
+		summary:      o.summary,
 		version:      o.version,
 		observer:     o.observer,
 		logger:       o.logger,

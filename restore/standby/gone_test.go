@@ -137,7 +137,7 @@ func TestAMasterThatHasLostItsDataFsTakesNothingFromAStandby(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, p.G.Pack(p.G.LastTID()))
 		}
-		p.Backup(restoretest.Replaced)
+		p.BackupUnrecorded()
 		p.Ship()
 
 		for range 2 {

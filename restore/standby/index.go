@@ -36,6 +36,13 @@ func (x *dataIndex) forget() {
 	x.index = nil
 }
 
+// undo tells the readers that the next file is a rollback.
+func (x *dataIndex) undo() {
+	if x.readers != nil {
+		x.readers.Undo()
+	}
+}
+
 // set takes the index of a new Data.fs that ends at end.
 func (x *dataIndex) set(index *filestorage.Index, end int64) {
 	x.index = index

@@ -83,7 +83,8 @@ func TestAFullDoesNotReplaceACommitThatDamageHides(t *testing.T) {
 		own := p.StandbyBytes()
 		require.NoError(t, p.G.Close())
 		require.NoError(t, os.WriteFile(p.G.Path(), old, 0o644))
-		p.Step(0, restoretest.Replaced)
+		p.BackupUnrecorded()
+		p.Ship()
 		p.Until("it has read the full backup", func(st node.State) bool {
 			return st.Applied.Whole || st.Condition.Name != node.ConditionCurrent
 		})

@@ -35,6 +35,8 @@ type Readers interface {
 	// one. It shows it up to the commit boundary end, and index is of that part. Only Extend changes the index from
 	// then on.
 	Show(ctx context.Context, data, blobs string, index *filestorage.Index, end int64) error
+	// Undo announces that the file of the next Show is a rollback: nobody may keep anything of the present one.
+	Undo()
 	// Extend shows what was appended, up to the commit boundary to.
 	Extend(ctx context.Context, to int64) error
 	// End ends all. A server has freed its address when it returns.

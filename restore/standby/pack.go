@@ -39,8 +39,8 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 	return unusable(fault.New(fault.Diverged, "the full backup %s does not have transaction %s (%s), which this "+
 		"standby has, and no pack explains that: the master was rolled back, or has another Data.fs",
 		seg.inc.File, v.Lost, node.TimeText(v.Lost)).
-		Remedy("if that was on purpose, as with recover --in-place or backup --replaced, rejoin, which moves the "+
-			"transactions that only this standby has to a separate file and lists them: %s\n"+
+		Remedy("if that was on purpose, rejoin, which moves the transactions that only this standby has to a "+
+			"separate file and lists them: %s\n"+
 			"if it was a mistake, and you can put the master's correct Data.fs back, do so and back it up\n"+
 			"if it was a mistake, and the master's Data.fs is lost, make this host the master: %s",
 			s.local.rejoin(s.src), fault.Run("promote", "--data", s.data)))

@@ -3,6 +3,7 @@ package standby_test
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,7 +18,8 @@ import (
 // readers notes what they are shown.
 type readers struct {
 	zeo.Storage
-	data string
+	data   string
+	undone atomic.Int32
 
 	mu    sync.Mutex
 	files int
@@ -31,6 +33,11 @@ func (r *readers) Show(ctx context.Context, data, blobs string, index *filestora
 	defer r.mu.Unlock()
 	r.files, r.end = r.files+1, end
 	return err
+}
+
+func (r *readers) Undo() {
+	r.Storage.Undo()
+	r.undone.Add(1)
 }
 
 func (r *readers) Extend(ctx context.Context, to int64) error {
@@ -78,6 +85,14 @@ func TestReadersSeeWhatIsAppliedAndEndBeforeTheLockIsFree(t *testing.T) {
 		see(2, "a full")
 		p.Step(1)
 		see(2, "an increment after it")
+		good := restoretest.Read(t, p.G.Path())
+		p.Step(1)
+		see(2, "what is to be undone")
+		require.Zero(t, r.undone.Load())
+		p.PutBack(good)
+		p.Step(1, restoretest.Replaced)
+		see(3, "a rollback")
+		require.EqualValues(t, 1, r.undone.Load())
 		_, err := p.Promote()
 		require.NoError(t, err)
 		require.NoError(t, <-ended)

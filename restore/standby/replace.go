@@ -50,7 +50,8 @@ func zerosOf(ctx context.Context, from *source, state *stateFile, full repositor
 
 // replace builds a Data.fs from a full and swaps it in. What a crash leaves after each point:
 //
-//	staged      Data.fs.zodbrepl-full, whole, or a part of it before; the next run removes it
+//	staged      Data.fs.zodbrepl-full, whole, or a part of it before; the next run removes it. For a
+//	            rollback, the points of saveUndone follow
 //	intended    the same, and the blobs of the full beside those of the old file; the state knows both files
 //	unindexed   the same; the index of the old file is gone before the new one is in its place
 //	swapped     the new file in the place of Data.fs; the next run lets the state claim it
@@ -73,6 +74,7 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	if err != nil {
 		return err
 	}
+	isRollback := s.meetsRollback(seg.inc)
 	isAhead, err := s.isAheadOf(ctx, seg)
 	if isAhead {
 		seg, err = s.local.carryOver(ctx, seg, full, index)
@@ -87,10 +89,14 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	if err := s.local.unchanged(); err != nil { // it may have taken long
 		return err
 	}
-	if !isAhead {
-		if err := s.keeps(ctx, seg, index); err != nil {
-			return err
-		}
+	var saved *node.Rejoined
+	if isRollback {
+		saved, err = s.saveUndone(ctx, seg.inc)
+	} else if !isAhead {
+		err = s.keeps(ctx, seg, index)
+	}
+	if err != nil {
+		return err
 	}
 	blobs, err := s.blobs.bring(ctx, s.state, true, seg.inc)
 	if err != nil {
@@ -104,10 +110,14 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	if err := s.retired.add(ctx, s.local.file, s.state.current, seg.inc); err != nil {
 		return err
 	}
+	s.state.current.Rejoin = cmp.Or(saved, s.state.current.Rejoin)
 	if err := s.state.intend(seg, s.now()); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "intended")
+	if isRollback {
+		s.index.undo()
+	}
 	s.index.forget() // also after an error the new file may be in its place
 	if err := full.Swap(ctx); err != nil {
 		return s.state.unwritable(err)
@@ -121,6 +131,9 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 		return err
 	}
 	s.index.show(ctx, s.state.current)
+	if isRollback {
+		s.logRollback(seg.inc, saved)
+	}
 	return nil
 }
 
@@ -141,7 +154,7 @@ func (d *dataFile) build(ctx context.Context, seg segment, into io.Writer) (*fil
 // was being shipped. The source has them after the full backup, which rules out a rollback of the master.
 func (s *follower) isAheadOf(ctx context.Context, full segment) (bool, error) {
 	at := s.state.current.Applied
-	if at.Position <= full.Position {
+	if at.Position <= full.Position || s.meetsRollback(full.inc) {
 		return false, nil
 	}
 	if holds, err := full.Holds(s.local.file); !holds || err != nil {

@@ -115,6 +115,9 @@ const mostLed = 32
 
 // keepEntry puts the promoted entry into the state.
 func (s *follower) keepEntry(ctx context.Context, name history.Name, drained bool) error {
+	if err := s.mustHaveRollback(); err != nil {
+		return err
+	}
 	if s.local.file != nil {
 		if err := s.index.save(ctx, s.local.file, s.state.current); err != nil {
 			s.logger.Warn("the index could not be written: the ZEO server builds it when it starts", "data", s.data,

@@ -51,7 +51,9 @@ type WatchOptions struct {
 	// CompleteCommand adds the options that select the database to a command in the next step of a condition, which
 	// is stored as text. nil: the commands stay as they are.
 	CompleteCommand func(fault.Command) fault.Command
-	Readers         Readers // nil: none; not with Once
+	// Summary returns a text for the listing of the transactions that a rollback has undone. May be nil.
+	Summary func(context.Context, Undone) string
+	Readers Readers // nil: none; not with Once
 	// Observer, when set, is notified of the progress of the watch.
 	Observer Observer
 	Version  string           // of the program, for the entries of a promotion
@@ -200,6 +202,7 @@ func (w *watcher) newFollower() *follower {
 		readers:       w.Readers,
 		allowed:       w.notMaster,
 		before:        w.BeforeReplay,
+		summary:       w.Summary,
 	})
 }
 

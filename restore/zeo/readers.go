@@ -27,7 +27,7 @@ type ReadersOptions struct {
 }
 
 // Readers serves a standby to ZEO clients while it is replayed: it is the Readers of a watch. One goroutine calls
-// Show, Extend and End; any may call Clients.
+// Show, Undo, Extend and End; any may call Clients.
 type Readers struct {
 	data    string
 	blobs   string
@@ -60,6 +60,9 @@ func (r *Readers) Show(ctx context.Context, data, blobs string, index *filestora
 	r.serving.Go(func() { r.record(ctx) })
 	return nil
 }
+
+// Undo is Storage.Undo.
+func (r *Readers) Undo() { r.storage.Undo() }
 
 // Extend is Storage.Extend.
 func (r *Readers) Extend(ctx context.Context, to int64) error { return r.storage.Extend(ctx, to) }

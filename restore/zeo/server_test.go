@@ -12,6 +12,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -25,6 +26,7 @@ import (
 	"zodbrepl/filestorage/pickle"
 	"zodbrepl/fixtures"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/node"
 )
 
@@ -387,4 +389,34 @@ func TestExtendIndexesAsFileStorageDoes(t *testing.T) {
 		require.Equal(t, maps.Collect(want.index.All()), maps.Collect(s.index.All()), name)
 		require.Equal(t, want.last, s.last, name)
 	}
+}
+
+func TestNoClientKeepsWhatARollbackHasUndone(t *testing.T) {
+	s := serve(t, limits{})
+	s.commit(1)
+	kept := s.g.LastTID()
+	good, err := os.ReadFile(s.g.Path())
+	require.NoError(t, err)
+	s.commit(1)
+	s.extend()
+	undone, connected := s.g.LastTID(), s.connect()
+
+	// The new file ends after the undone transaction.
+	path := filepath.Join(t.TempDir(), "Data.fs")
+	require.NoError(t, os.WriteFile(path, good, 0o644))
+	o := clientcache.Options{From: int64(len(good)), Lost: undone, Count: 1}
+	require.NoError(t, clientcache.Expire(t.Context(), path, o))
+	next, err := Open(t.Context(), path, "")
+	require.NoError(t, err)
+	require.Greater(t, next.last, undone)
+	s.storage.Undo()
+	require.NoError(t, s.storage.Show(t.Context(), path, "", next.index, next.end))
+
+	require.True(t, connected.ended())
+	require.Nil(t, s.storage.old.Load(), "nobody reads the old file")
+	again := s.connect()
+	again.send(1, "getInvalidations", undone)
+	require.Nil(t, again.reply(), "the client drops its cache")
+	again.send(2, "getInvalidations", kept)
+	require.NotNil(t, again.reply())
 }

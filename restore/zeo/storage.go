@@ -32,6 +32,8 @@ type Storage struct {
 	recent, recent2 slab
 	// old is what was shown before a pack, for those who have begun to read then.
 	old atomic.Pointer[Storage]
+
+	isUndone bool // see Undo; only the caller of Show uses it
 }
 
 // stays is how long the file before a pack is kept open: longer than nearly all transactions last.
@@ -97,8 +99,8 @@ func Open(ctx context.Context, data, blobs string) (*Storage, error) {
 //
 // Clients learn which objects have changed, and keep the rest: so it is after a pack. They learn of all new
 // transactions at once: the pack may have removed a part of one, which a later one replaced, and a client that knew
-// the one without the other would read half of it. When the file lacks the last transaction that they know, their
-// connections are closed, since their caches are ahead.
+// the one without the other would read half of it. When the file lacks the last transaction that they know, or
+// after Undo, their connections are closed, since their caches are ahead.
 func (s *Storage) Show(ctx context.Context, data, blobs string, index *filestorage.Index, end int64) error {
 	file, _, err := filestorage.Open(data) // it is closed when no reader has it any more
 	if err != nil {
@@ -108,7 +110,7 @@ func (s *Storage) Show(ctx context.Context, data, blobs string, index *filestora
 	if err != nil {
 		return err
 	}
-	known, first := s.last, s.file == nil
+	known, first := s.last, s.file == nil || s.isUndone
 	var oids []filestorage.OID
 	if !first {
 		if oids, err = changed(ctx, file, end, known); err != nil {
@@ -131,10 +133,12 @@ func (s *Storage) Show(ctx context.Context, data, blobs string, index *filestora
 		s.old.Store(old)
 		time.AfterFunc(stays, func() { s.old.CompareAndSwap(old, nil) })
 	}
-	if s.last < known {
+	if s.last < known || s.isUndone {
 		for c := range s.clients {
 			c.close("the standby has lost transactions that the client has already seen")
 		}
+		s.isUndone = false
+		return nil
 	}
 	// A client keeps what it had as valid until the transaction that it is told of. Nobody knows any more when that
 	// really ended, so it ends right behind what the client knew, as if there had been a transaction.
@@ -146,6 +150,11 @@ func (s *Storage) Show(ctx context.Context, data, blobs string, index *filestora
 	}
 	return nil
 }
+
+// Undo announces that the file of the next Show is a rollback, which may end after the last transaction that clients
+// know and still not have it. They connect again, and getInvalidations makes those drop their caches that had an undone
+// transaction. It must not be called at the same time as Show.
+func (s *Storage) Undo() { s.isUndone = true }
 
 // Extend shows what was appended to the Data.fs, up to the commit boundary to. It must not be called at the same time
 // as Show or itself.

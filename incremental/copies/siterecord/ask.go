@@ -2,7 +2,6 @@ package siterecord
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -10,8 +9,6 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
-	"zodbrepl/incremental/rollback"
-	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/text/plain"
 )
@@ -159,14 +156,6 @@ func (s signs) afterSilence(ctx context.Context, target backend.Source) (Report,
 		return s.report(Unknown, "%s last backed up at %s, and leaves no sign of life while it is idle"), nil
 	case !s.record.IsLive:
 		return s.report(Unknown, "%s backs up by cron or a timer, last at %s, and its next run may still come"), nil
-	}
-
-	_, isPaused, err := rollback.Pending(ctx, target)
-	switch {
-	case err != nil && !errors.Is(err, fault.Corrupt):
-		return Report{}, err
-	case isPaused || err != nil:
-		return s.report(Unknown, "%s last backed up at %s, and may have paused for a rollback"), nil
 	}
 	return s.report(Gone, "the live backup of %s has left no sign of life since %s"), nil
 }

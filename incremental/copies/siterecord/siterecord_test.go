@@ -17,7 +17,6 @@ import (
 	"zodbrepl/fixtures/fixturetest"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/rollback"
 	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/transport"
 )
@@ -163,11 +162,6 @@ func TestASilentMasterThatMayReturnIsNeverGone(t *testing.T) {
 		"a damaged record": func(s *testSite) {
 			s.runLive()()
 			require.NoError(s.t, os.Truncate(s.dir.Path(fileName), 30))
-		},
-		"a rollback that takes long": func(s *testSite) {
-			s.runLive()()
-			notice := rollback.Notice{Host: "db1", Announced: time.Now(), Horizon: 1 << 62}
-			require.NoError(s.t, rollback.Announce(s.ctx, s.dir, "", notice))
 		},
 		"a record of an earlier master": func(s *testSite) {
 			s.runLive()()

@@ -2,6 +2,7 @@ package durable
 
 import (
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -24,4 +25,16 @@ func KeepReplaced(path string) (kept string, err error) {
 		}
 	})
 	return kept, err
+}
+
+// Link gives the file at path a second name in the same directory, durably. It may have that name already.
+func Link(path, second string) error {
+	return inDir(path, func(dir *os.File, name string) error {
+		at, other := int(dir.Fd()), filepath.Base(second)
+		err := Uninterrupted(func() error { return unix.Linkat(at, name, at, other, 0) })
+		if err != nil && !IsLinked(at, name, at, other) {
+			return &os.LinkError{Op: "link", Old: path, New: second, Err: err}
+		}
+		return SyncNames(dir)
+	})
 }

@@ -9,7 +9,8 @@ import (
 // The scenarios of this file leave the records of a recovery that has not ended.
 
 const (
-	rollbackNotice = "/findings/rollback.notice"
+	rollbackNotice = "bms1/repo/findings/rollback.notice" // of 1.x
+	rollbackIntent = "bms1/Data.fs.zodbrepl-in-place"
 	incompleteMark = "bms1/blobs/.zodbrepl-incomplete"
 )
 
@@ -41,8 +42,15 @@ func makeRollback(s *site) {
 
 	require.Equal(s.t, good.SHA256, s.files("bms1").SHA256)
 	require.Len(s.t, s.glob("share/log/00001-*"), 3)
-	require.True(s.t, s.contains("share"+rollbackNotice, `"after_entry"`))
-	require.True(s.t, s.contains("bms1/repo"+rollbackNotice, `"exact_at"`))
+	require.True(s.t, s.contains(rollbackRecord(s), `"exact_at"`))
+}
+
+// rollbackRecord returns the file in which the release has recorded its interrupted recovery.
+func rollbackRecord(s *site) string {
+	if len(s.glob(rollbackNotice)) > 0 {
+		return rollbackNotice
+	}
+	return rollbackIntent
 }
 
 // makeIncompleteBlobs leaves a master that has lost its blob, and whose slow recovery of that blob was killed.

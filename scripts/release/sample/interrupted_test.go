@@ -7,19 +7,25 @@ import (
 )
 
 func resumeRollback(s *site) {
-	rejoin := "rejoin --timeout 10ms --from share" + nodeFiles("bms2")
-	require.Contains(s.t, s.fail(75, "bms2", rejoin), "the rollback has not reached")
+	rejoin := "rejoin --from share" + nodeFiles("bms2")
+	s.run("bms2", rejoin) // the notice in the target delays nobody
 
+	record := rollbackRecord(s)
 	// By now the same --at means another time.
 	var notice struct {
 		Exact string `json:"exact_at"`
 	}
-	require.NoError(s.t, json.Unmarshal(s.read("bms1/repo"+rollbackNotice), &notice))
+	require.NoError(s.t, json.Unmarshal(s.read(record), &notice))
 	require.Contains(s.t, s.wait(rollBack(s), 0).stderr.String(), "with the recovery point "+notice.Exact)
 	good := s.last("good")
 	require.Equal(s.t, good.SHA256, s.files("bms1").SHA256)
-	require.NoFileExists(s.t, s.path("share"+rollbackNotice))
+	require.NoFileExists(s.t, s.path(record))
 
+	if record == rollbackNotice { // the entry of such a release does not say that it is a rollback
+		s.fail(5, "bms2", "watch --once --from share"+nodeFiles("bms2"))
+	} else {
+		s.watch("bms2", "share")
+	}
 	s.run("bms2", rejoin)
 	require.Equal(s.t, good.SHA256, s.files("bms2").SHA256)
 	s.requireMoments("share", s.last("undone"))

@@ -1,0 +1,40 @@
+package history
+
+import "strings"
+
+// A rollback is a full backup of a Data.fs that a person has put in place of the backed-up one. Each standby must learn
+// of it, also one whose repository no longer has that entry, and the format has no member for it. So the reason of that
+// full backup and of every later one ends with these words, and the name of the entry.
+const rollbackMark = "; last rollback: "
+
+// MarkRollback records in the reason of a full backup the newest rollback that led to it: the backup itself, or an
+// earlier one. The zero name changes nothing.
+func (d *Data) MarkRollback(full Name) {
+	if full != (Name{}) {
+		d.Reason += rollbackMark + full.String()
+	}
+}
+
+// LastRollback returns the name that MarkRollback has recorded, or the zero name.
+func (d *Data) LastRollback() Name {
+	_, full := d.splitReason()
+	return full
+}
+
+// HasRollbackAfter reports whether a full backup is a rollback after an entry, or follows one.
+func (d *Data) HasRollbackAfter(entry Name) bool { return d.LastRollback().Compare(entry) > 0 }
+
+// Why returns the reason without the mark of a rollback.
+func (d *Data) Why() string {
+	why, _ := d.splitReason()
+	return why
+}
+
+func (d *Data) splitReason() (why string, rollback Name) {
+	if i := strings.LastIndex(d.Reason, rollbackMark); i >= 0 {
+		if full, err := ParseName(d.Reason[i+len(rollbackMark):]); err == nil {
+			return d.Reason[:i], full
+		}
+	}
+	return d.Reason, Name{}
+}
