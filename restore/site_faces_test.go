@@ -188,7 +188,7 @@ func (s *site) requireBackedUp(h *siteHost) {
 		at = s.followed(h)
 	}
 	there, stored := s.tids(h.data), s.stored(at)
-	for tid := range s.journaled(at) {
+	for tid := range s.journaled(at, "") {
 		stored[tid] = true
 	}
 	for tid := range h.acked {

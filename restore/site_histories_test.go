@@ -221,6 +221,18 @@ func (s *site) actions() map[string]func(*rapid.T) {
 				s.tryPromote(h, "")
 			}
 		},
+		"only the second target gets a commit before a promotion": func(t *rapid.T) {
+			from, to := s.two(t)
+			if !s.mayWrite(from) || !s.startZEO(from) {
+				return
+			}
+			s.commit(from)
+			if s.tryBackup(from) == nil && !s.second.isDown {
+				_, err := s.ship(from, to, 0, s.second.instead)
+				s.told("ship to the second target", err)
+			}
+			s.tryPromote(to, rapid.SampledFrom([]string{"", "", "appended", "closed"}).Draw(t, "point"))
+		},
 		"promote dies": func(t *rapid.T) {
 			if h := s.some(t, "host"); rapid.IntRange(0, 2).Draw(t, "seldom") == 0 {
 				s.tryPromote(h, rapid.SampledFrom(promotePoints).Draw(t, "point"))
@@ -401,7 +413,7 @@ func (s *site) tryPromote(h *siteHost, point string, change ...func(*standby.Pro
 	defer s.excuse(h)()
 	var res standby.PromoteResult
 	var err error
-	change = append(change, func(o *standby.PromoteOptions) { o.Wait = time.Millisecond })
+	change = append(change, func(o *standby.PromoteOptions) { o.Wait = time.Millisecond }, s.second.consult)
 	died := dies(point, 1, func(ctx context.Context) { res, err = s.promoteIn(ctx, h, change...) })
 	s.follows(h)
 	if h.own != nil && h.g == nil { // what was in flight when its server died may be cut off
@@ -415,6 +427,9 @@ func (s *site) tryPromote(h *siteHost, point string, change ...func(*standby.Pro
 	if err == nil && !res.Already {
 		require.Greater(s.t, res.Epoch, st.Epoch())
 		require.Equal(s.t, node.Promoted, s.state(h).Role)
+		if st.Role == node.Standby && st.Promoting == nil {
+			s.requireNothingLeftInSecond(h, st, res)
+		}
 	}
 	if e := s.newest(h); err == nil && e.Head.Epoch == res.Epoch && !s.isWithdrawn(e.Head) {
 		require.NotEqual(s.t, history.Offered, e.Kind, "%s may start its server while its offer is open", h.name)

@@ -61,7 +61,7 @@ func (s *site) requireNothingLost(h *siteHost) {
 		if !there[tid] && stored == nil {
 			stored = s.stored(h)
 			maps.Copy(stored, s.stored(s.followed(h)))
-			maps.Copy(stored, s.journaled(s.followed(h))) // rejoin cuts off what watch applies again from there
+			maps.Copy(stored, s.journaled(s.followed(h), "")) // rejoin cuts off what watch applies again from there
 		}
 		require.True(
 			s.t,

@@ -14,10 +14,12 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore/node"
+	"zodbrepl/restore/standby"
 	"zodbrepl/transport"
 )
 
-// secondTarget is a directory that all masters ship to, and that no standby follows. It is often down.
+// secondTarget is a directory that all masters ship to, and that only a promotion reads. It is often down.
 type secondTarget struct {
 	dir    backend.Dir
 	rng    *rand.Rand
@@ -30,6 +32,40 @@ func (s *site) addSecond(seed uint64) {
 }
 
 func (t *secondTarget) instead(o *transport.ShipOptions) { o.Targets = []string{string(t.dir)} }
+
+// consult lets a promotion read the second target.
+func (t *secondTarget) consult(o *standby.PromoteOptions) {
+	if t == nil {
+		return
+	}
+	o.Copies = []standby.Copy{{Name: string(t.dir), Place: t.dir}}
+	if t.isDown {
+		o.Copies[0] = standby.Copy{Name: string(t.dir), Err: fault.New(fault.Unreachable, "it is down")}
+	}
+}
+
+// requireNothingLeftInSecond: a standby that was promoted has the last increment of the former epoch in the second
+// target, or has reported that transactions are missing or unknown.
+func (s *site) requireNothingLeftInSecond(h *siteHost, before node.State, res standby.PromoteResult) {
+	if s.second == nil || len(res.Missing)+len(res.Unknown) > 0 {
+		return
+	}
+	require.False(s.t, s.second.isDown, "promote does not say that the second target is unknown")
+	log := repository.ReadLog(s.second.dir)
+	head := log.Sight(context.Background(), history.Line{}, history.Hint{}).Hint().Head
+	last, ok, err := log.NewestIncrement(context.Background(), head)
+	require.NoError(s.t, err)
+	if !ok || last.Epoch != res.Epoch-1 {
+		return
+	}
+
+	got := s.state(h).Promotion.Boundary
+	require.True(s.t, got.Entry.Compare(last.Name) >= 0 || got.LastTID >= last.Data.LastTID,
+		"%s is promoted without entry %s of the second target", h.name, last.Name)
+	if before.Applied.Entry.Compare(last.Name) < 0 {
+		s.outcomes["promote: the second target was ahead of the standby"]++
+	}
+}
 
 // maybeShipSecond lets one host ship to the second target, if it counts itself a master and the target is not down.
 // Some of the shipments are cut.
