@@ -15,6 +15,7 @@ import (
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
+	"zodbrepl/restore/clientcache"
 )
 
 // extend appends to an earlier recovery. ok is false when there is none, or when it is no prefix of the result.
@@ -46,10 +47,15 @@ func (r *recovery) extend(ctx context.Context) (ok bool, err error) {
 	ext, err := r.copyTo(ctx, &streams.Sink{W: io.MultiWriter(there, news)}, index)
 	r.common = min(ext.End, old)
 	switch {
-	case there.Differs || there.Err != nil || err == nil && (ext.End < old || r.header != nil):
+	case there.Differs || there.Err != nil || err == nil && r.header != nil:
 		return false, nil
 	case err != nil:
 		return true, err
+	case ext.End < old && r.InPlace && clientcache.HasOnlyEmptyEnd(ctx, r.Output, ext.End):
+		r.took(ext)
+		return true, r.bringBlobs(ctx)
+	case ext.End < old:
+		return false, nil
 	}
 	if err := r.bringBlobs(ctx); err != nil {
 		return true, err

@@ -37,8 +37,11 @@ type RecoverOptions struct {
 	Unverified bool
 	// InPlace takes back the Data.fs whose backups Source has. The caller holds ZODB's lock on Output, so that no
 	// server commits between its last backup and the recovery. An obsolete blob is removed instead of moved if Source
-	// has the same bytes.
+	// has the same bytes. Empty transactions are no work: they never cause a refusal, and an output that has only such
+	// transactions after the moment keeps them.
 	InPlace bool
+	// KeepOld is a reason to keep an output that is replaced as <output>.replaced, whatever it has; "": none.
+	KeepOld string
 	Blobs   BlobOptions
 	DryRun  bool
 	Jobs    int // at most this many pieces are decoded at once; 0: one per core

@@ -26,12 +26,13 @@ func (r *recovery) write(ctx context.Context) error {
 		return r.extendOrBuild(ctx, true)
 	}
 	defer closer.Close()
-	if r.rollsBack(old) && !r.Discard { // the repository must prove to have the commits that the output loses
+	isDone := r.InPlace && endsEmpty(ctx, old, r.At.TID)
+	if r.rollsBack(old) && !r.Discard && !isDone { // the repository must prove to have the commits that the output loses
 		return r.build(ctx)
 	}
 	stored := r.increments
 	r.increments, r.reused.chain, r.reused.Boundary = repository.Reuse(ctx, r.Source, stored, old)
-	err = r.extendOrBuild(ctx, r.mayBePrefix(old))
+	err = r.extendOrBuild(ctx, isDone || r.mayBePrefix(old))
 	if r.increments = stored; r.reused.chain == "" || r.isCopied || !fault.IsUnusable(err) {
 		return err
 	}
@@ -39,6 +40,21 @@ func (r *recovery) write(ctx context.Context) error {
 		"err", err)
 	r.reused = reused{}
 	return r.extendOrBuild(ctx, true)
+}
+
+// endsEmpty reports whether a file ends with an empty transaction, and has no other kind after a tid, unless that is 0.
+func endsEmpty(ctx context.Context, f *filestorage.File, after filestorage.TID) (isEmpty bool) {
+	ext, err := f.LastCommit(ctx)
+	if err != nil {
+		return false
+	}
+	for t, err := range f.Backwards(ext.End) {
+		if err != nil || !t.IsEmpty() {
+			return err == nil && isEmpty && (after == 0 || t.TID <= after)
+		}
+		isEmpty = true
+	}
+	return isEmpty
 }
 
 func (r *recovery) extendOrBuild(ctx context.Context, mayBePrefix bool) error {

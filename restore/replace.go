@@ -38,6 +38,9 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 	if fi, err := os.Stat(r.Output); errors.Is(err, fs.ErrNotExist) || err == nil && fi.Size() == 0 {
 		return none, nil
 	}
+	if r.KeepOld != "" {
+		return replacement{doubt: r.KeepOld}, nil
+	}
 	old, closer, err := filestorage.Open(r.Output)
 	if err != nil && r.Discard {
 		return none, nil

@@ -21,6 +21,8 @@ type surplus struct {
 	doubt string
 	// unread is the failure to read an increment that may have some of the tids.
 	unread error
+
+	omitsEmpty bool // transactions that store no object
 }
 
 const (
@@ -31,6 +33,7 @@ const (
 
 // surplusOf compares an old output with the verified result of the recovery, and then with the other increments.
 func (r *recovery) surplusOf(ctx context.Context, old, result *filestorage.File) (s surplus, err error) {
+	s.omitsEmpty = r.InPlace
 	size, err := old.Size()
 	if err != nil {
 		return s, err
@@ -91,7 +94,7 @@ func (s *surplus) compare(ctx context.Context, old *filestorage.File, size int64
 			return err
 		}
 		isShared := more && at.TID == t.TID
-		if !isShared {
+		if !isShared && !(s.omitsEmpty && t.IsEmpty()) {
 			s.tids = append(s.tids, t.TID)
 		}
 		// A transaction at the same position in both files has the same past.
