@@ -38,6 +38,7 @@ type BackupOptions struct {
 	// not have it any more, a full is made.
 	Delivered history.Boundary
 	Replaced  bool // back up a Data.fs that lacks or has altered backed-up transactions, as it is
+	Rollback  bool // with Replaced and Full: it is one even if only a standby or a target has the undone commits
 
 	// Node is this host by its own state; the zero Node is a master that never was a standby. Its Host and Path are
 	// set by Backup. Zeros led to a promoted node.

@@ -12,7 +12,7 @@ import (
 // state. The standbys then give up what it does not have.
 func (r *run) isRollback(p plan) bool {
 	isContinued := p.noDelta == "" && (p.likeness == continuity.Intact || p.likeness == continuity.Presumed)
-	return r.Replaced && !isContinued
+	return r.Replaced && (r.Rollback || !isContinued)
 }
 
 // markRollback gives the entry of a full backup the name of the newest rollback: its own, or the one that the chain

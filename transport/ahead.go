@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -151,7 +152,10 @@ func (a Ahead) Continue(ctx context.Context, o ContinueOptions) (aside string, e
 		}
 	}
 	if from == nil {
-		return repository.SetAside(ctx, o.Repository)
+		if aside, err = repository.SetAside(ctx, o.Repository); err == nil { // without the note, check only warns
+			_ = auditstate.OfOwn(o.Repository).NoteEmptied(ctx, auditstate.Healing{WasEmpty: true, IsSetAside: true})
+		}
+		return aside, err
 	}
 
 	published := hints.Own(ctx, o.Repository).Log.Head

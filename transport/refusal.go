@@ -40,10 +40,14 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 		if v.Rule == history.Foreign {
 			moved = ifMovedHere
 		}
+		right := fault.Text("recover from the target or rejoin it")
+		if v.Rule == history.WentBack {
+			right = fault.Stepf("%s\nto resume from the target on this host, stop ZEO, then: %s", right, history.Resume)
+		}
 		err = fault.New(nil, "").Because(err).Remedy("compare the two histories: %s\n"+
-			"if that of the target is right, recover from the target or rejoin it\n"+moved+"\n"+
+			"if that of the target is right, %s\n"+moved+"\n"+
 			"if that of this repository is right, ship to a new prefix or directory: this target holds only one",
-			fault.Run("log", "-r", s.where))
+			fault.Run("log", "-r", s.where), right)
 	}
 	if err != nil && isOther(v) && v.Rule != history.Unreadable {
 		err = s.orEmptiedRepository(ctx, err)

@@ -50,6 +50,9 @@ the service may keep running. It backs up the last commits, lists the items
 that it undoes, replaces the configured Data.fs and its blobs, and records
 and ships the rollback. Each standby follows by itself. If it is interrupted,
 the same command finishes the work. With --dry-run, ZEO may be running.
+Empty transactions at the end make the ZEO clients drop their caches. If the
+repository is full or read-only, the next backup records the rollback. A host
+that went back to a snapshot continues the history of its target.
 
 At a terminal, without --at, recover shows the last transactions and asks for
 the recovery point. It never asks that with --json, --dry-run or --stdout.
@@ -345,6 +348,10 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 	if r.LackingBlobs > 0 {
 		plain.Fprintf(w, "missing from the repository: %s\n", fault.Count(r.LackingBlobs, "blob"))
 	}
+	printReplacedBlobs(w, r)
+}
+
+func printReplacedBlobs(w io.Writer, r restore.RecoverResult) {
 	if r.ReplacedBlobs > 0 {
 		plain.Fprintf(w, "moved to %s.replaced: %s that Data.fs no longer refers to\n", r.BlobDirectory,
 			fault.Count(r.ReplacedBlobs, "blob"))

@@ -5,9 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"slices"
 	"time"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -36,6 +40,8 @@ type intent struct {
 	// Given is the recovery point as it was typed, and Exact the same in a form that means the same at any time.
 	Given string `json:"given_at,omitempty"`
 	Exact string `json:"exact_at,omitempty"`
+	// HasUnsaved: commits are given up that are in no increment.
+	HasUnsaved bool `json:"has_unsaved,omitempty"`
 }
 
 // newIntent returns the intent of a recovery of a Data.fs that begins now.
@@ -82,4 +88,74 @@ func (in intent) write(data string) error {
 func removeIntent(ctx context.Context, data string, repo backend.Dir) error {
 	_ = repo.Remove(context.WithoutCancel(ctx), releasedIntent) // it is rarely there, and lapses with the next commit
 	return durable.Remove(data + intentExt)
+}
+
+// takeOverIntent continues an interrupted run, unless the site has gone on without the rollback. With the same --at it
+// takes the recovery point too: that run alone knows what "2 hours ago" or before:latest meant.
+func (p *inPlace) takeOverIntent(ctx context.Context) {
+	n, ok, err := readIntent(ctx, p.output, p.backup.base.Repository)
+	if errors.Is(err, fault.Corrupt) {
+		p.out.Logger().Warn("the record of an interrupted recovery is not used", "err", err)
+	}
+	if !ok {
+		return
+	}
+
+	isSameCommand := n.Exact != "" && n.Given == p.at
+	if lastWork(ctx, p.output) > n.Horizon {
+		p.isInUse = isSameCommand && (readPendingRollback(ctx, p.output).isUnrecorded() ||
+			n.After == p.backup.ownLog(ctx).Hint().Head.Name && p.backup.isRolledBack(ctx))
+		if !p.isInUse {
+			return
+		}
+	}
+
+	p.hasIntent = true
+	p.isUnfinished = true
+	p.wasInterrupted = true
+	p.intent = n
+	if !isSameCommand {
+		p.intent.Exact = ""
+		p.intent.After = history.Name{}
+	}
+}
+
+// readPoint returns the recovery point of some databases: that of an interrupted run, or else --at. It is nil if a
+// person is to be asked.
+func readPoint(ctx context.Context, out *ui.Console, all ...*inPlace) (*moment.Value, error) {
+	i := slices.IndexFunc(all, func(p *inPlace) bool { return p.intent.Exact != "" })
+	if i < 0 {
+		if len(all) == 1 && all[0].isAsking(out) {
+			return nil, nil
+		}
+		at, err := all[0].ReadMoment(ctx, all[0].at, out)
+		return &at, err
+	}
+
+	n := all[i].intent
+	out.Logger().Warn("continuing an interrupted recovery in place", "reason",
+		"it began at "+fault.Time(n.Begun)+", with the recovery point "+n.Exact)
+	at, err := app.ParseAt(ctx, n.Exact, out)
+	return &at, err
+}
+
+// intend stores the intent, with the recovery point if that is known.
+func (p *inPlace) intend() error {
+	p.intent.Given = p.at
+	if p.point != nil && !p.point.Latest {
+		p.intent.Exact = p.point.String()
+	}
+	p.hasIntent = true
+	return app.Keeping(p.intent.write(p.output), "nothing was changed")
+}
+
+// withdraw removes the intent, when no work is left. Without ZODB's lock it may be that of another run.
+func (p *inPlace) withdraw(ctx context.Context) {
+	if p.unlock == nil || !p.hasIntent {
+		return
+	}
+	if err := removeIntent(ctx, p.output, p.backup.base.Repository); err != nil {
+		p.out.Logger().Warn("cannot remove the record of this recovery; it lapses with the next commit", "data",
+			p.output, "err", err)
+	}
 }

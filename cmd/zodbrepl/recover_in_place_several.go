@@ -73,7 +73,7 @@ func prepareSeveral(ctx context.Context, all []*inPlace, out *ui.Console) error 
 		}
 		err := p.begin(ctx)
 		if err == nil {
-			_, err = p.locate(ctx)
+			err = p.rehearse(ctx)
 		}
 		if err != nil {
 			return fault.New(nil, "database %s", p.Storage).Because(p.Advisor().Explain(err)).
@@ -81,4 +81,16 @@ func prepareSeveral(ctx context.Context, all []*inPlace, out *ui.Console) error 
 		}
 	}
 	return nil
+}
+
+// rehearse returns the error of a recovery point that the database does not have, and leaves p as it was.
+func (p *inPlace) rehearse(ctx context.Context) error {
+	trial, options := *p, *p.recoverOptions
+	trial.recoverOptions = &options
+	trial.isRehearsal = true
+	if err := trial.examineTargets(ctx); err != nil {
+		return err
+	}
+	_, err := trial.locate(ctx, true)
+	return err
 }

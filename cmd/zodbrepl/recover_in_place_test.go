@@ -60,7 +60,7 @@ func killAt(t *testing.T, point, line string) {
 // that a person would have to remove.
 func (s *badDay) requireUndone() {
 	s.t.Helper()
-	testkit.RequireSame(s.t, s.goodData, s.read(s.data))
+	requireExpired(s.t, s.goodData, s.data)
 	require.Equal(s.t, s.goodBlobs, blobsIn(s.t, s.blobs))
 	s.requireRecovered("-r READ")
 	dir := s.t.TempDir()
@@ -70,7 +70,7 @@ func (s *badDay) requireUndone() {
 	aside, _ := filepath.Glob("a/*replaced*")
 	require.Empty(s.t, aside)
 	require.Empty(s.t, s.stored(`\.quarantine$`))
-	require.NoFileExists(s.t, s.data+intentExt)
+	s.requireNoRecords()
 }
 
 func (s *badDay) requireFollowing() {
@@ -111,8 +111,8 @@ func TestARecoveryInPlaceUndoesTheLastCommitsAndTheStandbyFollows(t *testing.T) 
 
 func TestTheSameCommandFinishesARecoveryInPlace(t *testing.T) {
 	points := []string{"rollback intended", "commits saved", "rollback planned", "built", "unindexed", "renamed",
-		"recovered in place", "rollback shipped"}
-	for _, point := range testkit.Size([]string{"built", "renamed", "rollback shipped"}, points) {
+		"recovered in place", "expiring", "expired", "rollback pending", "rollback recorded", "rollback shipped"}
+	for _, point := range testkit.Size([]string{"renamed", "expiring", "rollback shipped"}, points) {
 		t.Run(point, func(t *testing.T) {
 			s := newBadDay(t, "directory")
 			s.good = s.lastButOne()
@@ -133,7 +133,7 @@ func TestTheSameCommandKeepsTheCommitsOfAServerThatStartedAfterAnInterruption(t 
 	s.run(5, "backup")
 
 	require.Contains(t, s.run(0, s.undo()), "keeps the commits that were made since")
-	testkit.RequireSame(t, own, s.read(s.data))
+	requireExpired(t, own, s.data)
 	s.requireRecovered("-r READ")
 	require.NoFileExists(t, s.data+intentExt)
 }
@@ -174,6 +174,14 @@ func sizeOfData(t *testing.T, dir string) int64 {
 	return fi.Size()
 }
 
+// requireCutAt requires that only empty transactions follow a position of the Data.fs in a directory.
+func requireCutAt(t *testing.T, position int64, dir string) {
+	t.Helper()
+	content, err := os.ReadFile(dir + "/Data.fs")
+	require.NoError(t, err)
+	requireExpired(t, content[:position], dir+"/Data.fs")
+}
+
 func TestARelativeTimeMeansTheSameAfterAnInterruptionInEachDatabase(t *testing.T) {
 	args := []string{"zodbrepl", "recover", "--in-place", "--at", "1 hour ago"}
 	for _, names := range [][]string{{"main"}, {"main", "other"}} {
@@ -190,7 +198,7 @@ func TestARelativeTimeMeansTheSameAfterAnInterruptionInEachDatabase(t *testing.T
 		t.Setenv("ZODBREPL_NOW", "2024-03-01T11:15:00Z")
 		require.Contains(t, outputOf(t, args[1:]...), "continuing an interrupted recovery")
 		for _, name := range names {
-			require.Equal(t, want, sizeOfData(t, name), name)
+			requireCutAt(t, want, name)
 		}
 		said(t, 0, "backup")
 	}
@@ -207,7 +215,7 @@ func TestNoDatabaseIsRecoveredInPlaceWhileTheServerOfAnotherRuns(t *testing.T) {
 	require.NoFileExists(t, "main/Data.fs"+intentExt)
 	said(t, 2, "recover --in-place --at before:latest")
 	said(t, 0, "recover --in-place --at 10:05 --storage main")
-	require.Equal(t, first, sizeOfData(t, "main"))
+	requireCutAt(t, first, "main")
 }
 
 func TestARecoveryInPlaceRefusesWithoutAChange(t *testing.T) {
@@ -232,11 +240,16 @@ func TestARecoveryInPlaceRestoresALostDiskWithoutARollback(t *testing.T) {
 	s.run(0, "backup")
 	blobs := blobsIn(t, s.blobs)
 	for _, lost := range [][]string{{"a"}, {"a/blobs"}, {"a", "repo"}} {
+		state := s.read(s.data)
 		for _, dir := range lost {
 			require.NoError(t, errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o750)))
 		}
 		require.NotRegexp(t, "rollback is|rejoin", s.run(0, "recover --in-place --at latest"), lost)
-		testkit.RequireSame(t, s.atLast, s.read(s.data))
+		if lost[0] == "a" { // commits after the last backup may be lost
+			requireExpired(t, state, s.data)
+		} else {
+			testkit.RequireSame(t, state, s.read(s.data))
+		}
 		require.Equal(t, blobs, blobsIn(t, s.blobs))
 		s.run(0, "watch --once"+asStandby)
 	}
@@ -252,7 +265,7 @@ func TestARecoveryInPlaceKeepsTheCommitsThatCannotBeBackedUp(t *testing.T) {
 	require.NoFileExists(t, s.data+intentExt)
 
 	s.run(0, stepIn(t, refusal, "recover --discard"))
-	testkit.RequireSame(t, s.goodData, s.read(s.data))
+	requireExpired(t, s.goodData, s.data)
 	s.requireRecovered("-r READ")
 }
 
@@ -260,7 +273,7 @@ func TestARecoveryInPlaceSavesTheLastCommitsOfADamagedDataFS(t *testing.T) {
 	s := newBadDay(t, "directory")
 	restoretest.Change(t, s.data, func(b []byte) []byte { b[len(s.goodData)-20] ^= 1; return b })
 	require.Contains(t, s.run(0, "recover --in-place --at latest"), "is damaged")
-	testkit.RequireSame(t, s.atLast, s.read(s.data))
+	requireExpired(t, s.atLast, s.data)
 	s.run(0, "check")
 }
 
@@ -281,7 +294,7 @@ func TestATargetThatIsDownGetsTheRollbackLater(t *testing.T) {
 	s := newBadDay(t, "directory")
 	require.NoError(t, os.Rename(s.dir, s.dir+".away"))
 	require.Contains(t, s.run(1, s.undo()), "is recovered, but its backup has not reached every target")
-	testkit.RequireSame(t, s.goodData, s.read(s.data))
+	requireExpired(t, s.goodData, s.data)
 
 	require.NoError(t, os.Rename(s.dir+".away", s.dir))
 	s.run(0, "backup")
@@ -299,7 +312,7 @@ func TestTheNoticeOfAnEarlierReleaseDoesNoHarm(t *testing.T) {
 	require.Contains(t, s.run(0, "rejoin"+asStandby), "nothing to do")
 
 	require.Contains(t, s.run(0, "recover --in-place --at before:latest"), "continuing an interrupted recovery")
-	testkit.RequireSame(t, s.goodData, s.read(s.data))
+	requireExpired(t, s.goodData, s.data)
 	require.NoFileExists(t, "repo/"+releasedIntent)
 	s.requireFollowing()
 	s.run(0, "check")

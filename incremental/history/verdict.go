@@ -189,8 +189,9 @@ var sentences = map[Rule]sentence{
 		next: advise(ifCopy+"if only the repository went back, refill it from the target: %s\n"+
 			"if this host went back, to keep the target's history: zodbrepl promote on a standby that has that "+
 			"history, then on this host: %s\n"+
+			"if there is no such standby, stop ZEO, and resume from the target: %s\n"+
 			"to keep this host's history instead, and quarantine the target's: %s",
-			refill, fault.Run("rejoin"),
+			refill, fault.Run("rejoin"), Resume,
 			fault.Run("ship", "--anew"))},
 	Outdated: {kind: fault.Diverged,
 		what: "{place} holds a stale history, not the one that led to the last promotion",
@@ -296,6 +297,9 @@ var sentences = map[Rule]sentence{
 }
 
 var adopt = fault.Run("backup", "--adopt")
+
+// Resume takes a master that went back to an older state to the newest state of its target.
+var Resume = fault.Run("recover", "--in-place", "--at", "latest")
 
 // refill replaces the history in the own repository by that of the place.
 var refill = fault.Run("ship", "-r", "{place}", "--all", "--anew", "--target", "REPOSITORY")

@@ -67,10 +67,11 @@ func (a *assessment) assessHealings(where string, e *examinations) {
 	case emptied.MissingMount != "":
 		a.Add(triage.Unmounted(emptied.MissingMount, where), where, "%s is not mounted: since %s, its "+
 			"backups go to the disk below %s", where, since, emptied.MissingMount)
-	case wasEmptied && e.isOwn:
+	case emptied.IsSetAside && !hasLost:
+	case wasEmptied && e.isOwn && !emptied.IsSetAside:
 		a.Add(triage.EmptiedRepository, where, "%s had lost its backups or their log at %s: "+
 			"earlier recovery points may be gone", where, since)
-	case wasEmptied:
+	case wasEmptied && !e.isOwn:
 		a.Add(triage.Emptied(emptied.MayBeUnmounted), where, "%s was empty at %s, and was filled "+
 			"again: it is a new disk, is not mounted, or has lost its backups", where, since)
 	case hasLost:

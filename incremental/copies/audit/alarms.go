@@ -50,7 +50,7 @@ func (r *run) endEmptied(ctx context.Context) {
 	if h.MayBeUnmounted && r.now.Sub(h.At).Abs() < auditstate.Window {
 		return
 	}
-	if r.IsOwn && !h.IsRefilling && !h.IsNewDisk && !r.hasOutlived(ctx, h.At) {
+	if r.IsOwn && !h.IsRefilling && !h.IsNewDisk && !h.IsSetAside && !r.hasOutlived(ctx, h.At) {
 		return
 	}
 	_ = r.of.EndHealings(ctx, func(was auditstate.Healing) bool { return was.WasEmpty && !was.At.After(h.At) })

@@ -40,6 +40,7 @@ func (o Of) NoteEmptied(ctx context.Context, h Healing) error {
 	known, _ := o.Emptied(ctx)
 	h.At = clock.Now(ctx).UTC()
 	h.MissingMount = cmp.Or(h.MissingMount, known.MissingMount)
+	h.IsSetAside = h.IsSetAside || known.IsSetAside && h.At.Sub(known.At).Abs() < 24*time.Hour // its first backup
 	losses := slices.DeleteFunc(o.Healings(ctx, h.At), func(was Healing) bool { return was.Lost == "" || h.IsNewDisk })
 	return o.writeHealings(ctx, append(losses, h))
 }

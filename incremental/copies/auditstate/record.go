@@ -95,6 +95,9 @@ type Healing struct {
 	MissingMount string `json:"missing_mount,omitempty"`
 	// IsNewDisk, with WasEmpty: the copy is on another file system than before, which has never had the backups.
 	IsNewDisk bool `json:"is_new_disk,omitempty"`
+	// IsSetAside, with WasEmpty: a command has moved the backups to quarantine. The audit refills the copy, and check
+	// does not warn.
+	IsSetAside bool `json:"is_set_aside,omitempty"`
 	// MayBeUnmounted, with WasEmpty: the file system of the target is unknown, so its mount may be missing.
 	MayBeUnmounted bool `json:"may_be_unmounted,omitempty"`
 	// IsRefilling, with WasEmpty: see NoteRefilling.

@@ -141,6 +141,9 @@ func (a Advisor) Complete(suggested fault.Command) fault.Command {
 	// paths is meant to: it must not ship to the configured targets.
 	isOwn := s.Data != "" && (data != "" || replacesData || c.Use.Has(site.Follows)) && !c.Use.Has(site.Ships)
 	isSelected := a.storage != "" && d.takes("storage") && (!hasPath || isOwn)
+	if d.has("in-place") && !isSelected { // it works only on a configured database
+		return fault.Command{}
+	}
 	isMaster := !k.IsStandby && s.Repository.Name != "" && (s.Data != "" || !d.takes("data"))
 	if a.Recovery != nil && a.storage == "" && !IsRegularFile(s.Data) { // an output that was never written
 		isMaster = false
@@ -214,7 +217,7 @@ func (a Advisor) addAccess(d *draft, s site.Settings, isSelected bool) {
 // addOutput adds the options that say what a suggested recovery writes. Only a recovery passes on its output. After
 // any other command the output is a placeholder, so that no step names the live Data.fs by accident.
 func (a Advisor) addOutput(d *draft) {
-	if d.has("output") || d.has("blobs") {
+	if d.has("output") || d.has("blobs") || d.has("in-place") {
 		return
 	}
 	r := cmp.Or(a.Recovery, &RecoveryAdvice{Output: "FILE"})

@@ -1,0 +1,200 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"syscall"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/service"
+	"zodbrepl/filestorage"
+	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
+	"zodbrepl/restore/clientcache"
+	"zodbrepl/transport"
+	"zodbrepl/transport/live"
+)
+
+// stopBackups makes the service or a live backup save the last commits, and keeps every backup from starting until
+// resume is called.
+func stopBackups(ctx context.Context, data string, repo backend.Dir, command string) (resume func(), err error) {
+	resumeService, err := service.Pause(ctx, data, command)
+	if err != nil {
+		return nil, err
+	}
+	release, err := live.StepAside(ctx, repo)
+	if isUnwritable(err) { // then no backup runs there either
+		return resumeService, nil
+	}
+	if err != nil {
+		resumeService()
+		return nil, app.Keeping(err, "nothing was changed")
+	}
+	return func() {
+		release()
+		resumeService()
+	}, nil
+}
+
+// isUnwritable reports whether an error is that of a full or read-only directory.
+func isUnwritable(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) ||
+		errors.Is(err, fs.ErrPermission)
+}
+
+// saveLastCommits backs up Data.fs. unsaved is a failure after which the recovery goes on: a damaged or outdated
+// Data.fs, or an import that has filled the repository, is a reason to recover. No commit that is in no backup is
+// replaced without --discard.
+func (p *inPlace) saveLastCommits(ctx context.Context) (unsaved, err error) {
+	var doc backupDocument
+	switch {
+	case p.isLost(), p.stale != nil && !p.stale.hasOwnCommits:
+		return nil, nil
+	case p.stale != nil: // no target would take it
+		_, err = p.backup.increment(ctx, p.backup.base)
+	default:
+		doc, err = p.backup.backUpAndShip(ctx, incremental.DueFull{})
+	}
+
+	switch {
+	case err == nil:
+		return nil, nil
+	case ctx.Err() != nil, errors.Is(err, fault.Refused):
+	case doc.hasFailedToShip:
+		p.out.Logger().Warn("the last commits are in the repository, but not in every target", "err", err)
+		return nil, nil
+	case p.wasInterrupted && errors.Is(err, repository.ErrWentBack):
+		return nil, nil
+	case !errors.Is(err, fault.Busy) && !errors.Is(err, fault.Usage):
+		p.out.Logger().Warn("the backup before the recovery has failed", "data", p.output, "err", err)
+		return err, nil
+	}
+	return nil, fault.New(nil, "cannot back up the last commits").Because(err).Keeping("Data.fs is unchanged")
+}
+
+// withUnsaved replaces the advice to back up first in the refusal of a Data.fs whose backup has just failed.
+func withUnsaved(refusal, unsaved error) error {
+	if unsaved == nil || !errors.Is(refusal, fault.Diverged) {
+		return refusal
+	}
+	discard := fault.Run("recover", "--discard")
+	if isUnwritable(unsaved) {
+		return fault.New(nil, "").Because(refusal).
+			Remedy("to lose the undone transactions, or after you have copied Data.fs to another disk: %s\n"+
+				"to keep them in the backups, give the repository free space and write access, and run this command "+
+				"again", discard)
+	}
+	return fault.New(nil, "").Because(refusal).
+		Remedy("to recover all the same and keep the old file, rename Data.fs, and run this command again\n"+
+			"to lose the transactions that are in no backup: %s\n"+
+			"to see how they can still be backed up: %s", discard, fault.Run("status"))
+}
+
+// isRollback reports whether the recovered Data.fs is missing commits that a copy or a standby may have. Only then do
+// the backups get the consent of --replaced: after the recovery of the newest state, a target that has more must still
+// refuse.
+func (p *inPlace) isRollback(ctx context.Context, doc inPlaceDocument) bool {
+	if p.stale != nil {
+		return doc.LastTID != p.stale.Last
+	}
+	isBeforeRepository := !p.point.Latest && p.lastSaved(ctx) > doc.LastTID
+	return !doc.Newest || p.intent.HasUnsaved || isBeforeRepository
+}
+
+// settle makes a Data.fs that may have lost commits ready for ZEO and for any backup. It writes nothing into the
+// repository.
+func (p *inPlace) settle(ctx context.Context, isRollback bool) error {
+	earlier := readPendingRollback(ctx, p.output)
+	if err := p.expireCaches(ctx); err != nil || !isRollback {
+		return err
+	}
+
+	last, err := lastOf(ctx, p.output)
+	if err != nil {
+		return err
+	}
+	r := pendingRollback{LastTID: last, HasUnsaved: p.intent.HasUnsaved || p.stale != nil}
+	isPending := earlier != nil && earlier.LastTID == last
+	if p.stale == nil && (isPending || !r.HasUnsaved && p.lastSaved(ctx) == last) { // an earlier run has come here
+		return nil
+	}
+	r.NeedsFull = p.stale != nil || r.HasUnsaved && transport.FindAhead(ctx, p.backup.site) != nil
+	if err := r.write(p.output); err != nil {
+		return err
+	}
+	crashpoint.At(ctx, "rollback pending")
+	return nil
+}
+
+// expireCaches ends Data.fs with the empty transactions that make ZEO clients drop their caches. Those of an
+// interrupted run count, since they are after the horizon.
+func (p *inPlace) expireCaches(ctx context.Context) error {
+	data, err := incremental.ResolveData(p.output)
+	if err != nil {
+		return err
+	}
+	o := clientcache.Options{From: filestorage.MagicSize, Lost: p.intent.Horizon,
+		Count: clientcache.QueueSize(data, p.QueueSize)}
+	_ = walkBack(ctx, p.output, func(t filestorage.Transaction) bool { // Expire reports an error
+		o.From = t.End()
+		return t.IsEmpty() && t.TID > o.Lost
+	})
+	return clientcache.Expire(ctx, p.output, o)
+}
+
+// recordOnly finishes the run that has replaced a Data.fs which is in use. The new commits stay.
+func (p *inPlace) recordOnly(ctx context.Context) (any, error) {
+	seen, err := p.locate(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	p.out.Logger().Warn("Data.fs is recovered already, and keeps the commits that were made since", "data", p.output)
+
+	doc := inPlaceDocument{RecoverResult: seen.RecoverResult, IsRollback: true}
+	doc.DryRun = false
+	if ahead := p.findAhead(ctx); ahead != nil {
+		p.stale = &staleHost{Ahead: *ahead}
+	}
+	if readPendingRollback(ctx, p.output) == nil {
+		if err := p.settle(ctx, true); err != nil {
+			return doc, err
+		}
+	}
+	if err := p.record(ctx, doc); err != nil {
+		return doc, err
+	}
+	return doc, p.report(ctx, doc)
+}
+
+// record backs up the recovered Data.fs, and ships that.
+func (p *inPlace) record(ctx context.Context, doc inPlaceDocument) error {
+	b := p.backup
+	// With the consent, a target sets its journal aside and takes the history of the repository.
+	if s := p.stale; s != nil && !(s.IsOnlyJournal && doc.IsRollback) {
+		if err := p.continueTarget(ctx, s.Ahead, doc.IsRollback); err != nil {
+			return fault.New(nil, "%s is recovered", p.output).Because(err).Keeping("no backup was removed")
+		}
+	}
+	b.expectsFull = b.expectsFull || doc.IsRollback
+
+	backup, err := b.backUpAndShip(ctx, incremental.DueFull{})
+	switch {
+	case err == nil:
+		return nil
+	case live.IsFinal(err) || ctx.Err() != nil:
+		return fault.New(nil, "%s is recovered, but its backup has failed", p.output).Because(err).
+			Keeping("the earlier backups are unchanged").
+			Remedy("keep ZEO stopped, fix the cause, and run this command again\n%s", fault.NextStep(err))
+	case backup.hasFailedToShip:
+		return fault.New(nil, "%s is recovered, but its backup has not reached every target", p.output).Because(err).
+			Keeping("the recovery is recorded in %s; the next backup ships it", b.base.Repository).
+			Remedy("start ZEO\n%s", fault.NextStep(err))
+	}
+	return fault.New(nil, "%s is recovered, but its backup has failed", p.output).Because(err).
+		Keeping("the earlier backups are unchanged; the next backup that succeeds records the recovery").
+		Remedy("start ZEO; the site has no new backups until the cause is fixed\n%s", fault.NextStep(err))
+}

@@ -1,0 +1,213 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/filestorage"
+	"zodbrepl/filestorage/moment"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+	"zodbrepl/restore"
+	"zodbrepl/restore/node"
+)
+
+// foresight is the result that a recovery in place will have.
+type foresight struct {
+	restore.RecoverResult
+	// isUnsaved: only Data.fs has the recovery point. The real run backs it up first, or else cuts Data.fs back.
+	isUnsaved bool
+}
+
+// locate is a dry run of the recovery, and turns before:latest into a tid. mayBeUnsaved admits a recovery point among
+// the commits that are not backed up.
+func (p *inPlace) locate(ctx context.Context, mayBeUnsaved bool) (foresight, error) {
+	if mayBeUnsaved {
+		if res, ok := p.locateUnsaved(ctx); ok {
+			return foresight{res, true}, nil
+		}
+	}
+
+	if err := p.replaceLostRepository(ctx); err != nil {
+		return foresight{}, err
+	}
+	res, err := p.locateInBackups(ctx)
+	if err == nil && p.isOfStaleRepository(res) {
+		res, err = p.locateInTargetAhead(ctx, res)
+	}
+	if err == nil && p.point.Latest && p.point.Before { // the search has found the transaction
+		var at moment.Value
+		at, err = app.ParseAt(ctx, p.ExactAt, p.out)
+		p.point = &at
+	}
+	return foresight{RecoverResult: res}, err
+}
+
+// locateInBackups refuses to give this host the Data.fs of another master.
+func (p *inPlace) locateInBackups(ctx context.Context) (restore.RecoverResult, error) {
+	r, err := p.recovery(ctx, p.out)
+	if err != nil {
+		return restore.RecoverResult{}, err
+	}
+	r.DryRun = true
+
+	res, err := p.recoverAt(ctx, *p.point, r, p.out, p.refuseOtherMaster)
+	if res.LastTID != 0 && errors.Is(err, fault.Corrupt) && !p.DryRun { // the recovery reports it
+		err = nil
+	}
+	return res, err
+}
+
+// locateUnsaved finds the recovery point among the commits that the next backup would save.
+func (p *inPlace) locateUnsaved(ctx context.Context) (res restore.RecoverResult, ok bool) {
+	last, _ := lastOf(ctx, p.output) // 0 after an error
+	saved := p.lastSaved(ctx)
+	if p.point.Name != "" || saved == 0 || last <= saved {
+		return res, false
+	}
+	first := saved + 1
+	if pending := readPendingRollback(ctx, p.output); pending.isUnrecorded() && !p.hasSaved(ctx) {
+		first = pending.LastTID
+	} else if !p.hasSaved(ctx) {
+		return res, false
+	}
+
+	if p.point.Latest && p.point.Before {
+		p.point = &moment.Value{TID: last, Before: true}
+		p.ExactAt = p.point.String()
+	}
+	var at catalog.Moment
+	if !p.point.Latest {
+		at = catalog.MomentOf(*p.point)
+	}
+	end, count := lastUpTo(ctx, p.output, first, at.TID)
+	if count == 0 || at.Named && end.TID != at.TID {
+		return res, false
+	}
+
+	res, _ = restore.Recover(ctx, restore.RecoverOptions{Source: p.backup.base.Repository, Output: p.output,
+		DryRun: true, Log: slog.New(slog.DiscardHandler)}) // the chain that the next backup continues, if it is usable
+	res.At, res.LastTID, res.LastTime, res.IsLastRead = at, end.TID, end.TID.Time(), true
+	res.Size, res.Transactions, res.Newest = end.End(), res.Transactions+count, end.TID == last
+	return res, res.Chain != ""
+}
+
+// lastUpTo counts the transactions of a Data.fs from first up to a tid, and returns the last one. 0 means no limit.
+func lastUpTo(ctx context.Context, data string, first, tid filestorage.TID) (last filestorage.Transaction, count int64) {
+	err := walkBack(ctx, data, func(t filestorage.Transaction) bool {
+		if t.TID >= first && (tid == 0 || t.TID <= tid) {
+			if count++; count == 1 {
+				last = t
+			}
+		}
+		return t.TID > first
+	})
+	if err != nil {
+		return last, 0
+	}
+	return last, count
+}
+
+// walkBack visits the transactions of a Data.fs, the newest first, until visit returns false.
+func walkBack(ctx context.Context, data string, visit func(filestorage.Transaction) bool) error {
+	f, closer, err := filestorage.Open(data)
+	if err != nil {
+		return err
+	}
+	defer closer.Close()
+	ext, err := f.LastCommit(ctx)
+	if err != nil {
+		return err
+	}
+
+	for t, err := range f.Backwards(ext.End) {
+		if err != nil || !visit(t) {
+			return err
+		}
+	}
+	return nil
+}
+
+// lastWork returns the last transaction of a Data.fs that is not empty; 0 if none can be read.
+func lastWork(ctx context.Context, data string) (tid filestorage.TID) {
+	_ = walkBack(ctx, data, func(t filestorage.Transaction) bool {
+		if !t.IsEmpty() {
+			tid = t.TID
+		}
+		return tid == 0
+	})
+	return tid
+}
+
+// lastSaved returns the newest transaction of the repository; 0 if that is not known.
+func (p *inPlace) lastSaved(ctx context.Context) filestorage.TID {
+	newest, err := catalog.Locate(ctx, p.backup.base.Repository, catalog.Moment{})
+	if err != nil {
+		return 0
+	}
+	return newest.Upto
+}
+
+// hasSaved reports whether Data.fs continues the newest state of the repository.
+func (p *inPlace) hasSaved(ctx context.Context) bool {
+	has, isPacked := keeps(ctx, p.output, p.lastSaved(ctx))
+	return has || isPacked
+}
+
+// replaceLostRepository selects the newest target, as --if-missing does, if the repository was lost with Data.fs.
+func (p *inPlace) replaceLostRepository(ctx context.Context) error {
+	own := p.backup.ownLog(ctx)
+	if !p.isLost() || !p.point.Latest || p.IsRepositoryTyped || own.Err != nil || len(own.Epochs) > 0 {
+		return nil
+	}
+
+	copies, err := p.openCopies(ctx, p.out.Logger())
+	if err != nil {
+		return err
+	}
+	defer copies.Close()
+	if err := copies.Err(); err != nil {
+		return err
+	}
+	newest, err := restore.SourceFor(ctx, p.output, copies.Sources(), p.out.Logger())
+	for _, target := range copies[1:] {
+		if newest != nil && target.Place.String() == newest.String() {
+			p.out.Logger().Warn("the repository is empty: using a target", "repository", copies[0].Place, "target",
+				newest)
+			p.Repository = target.String()
+			p.IsRepositoryTyped = true
+			return nil
+		}
+	}
+	if newest != nil {
+		return nil
+	}
+	return err
+}
+
+// refuseOtherMaster refuses a source whose newest epoch another host writes. Without Data.fs, no backup has asked
+// that, and a standby that has lost its disk has lost the record of its role too.
+func (p *inPlace) refuseOtherMaster(ctx context.Context, source backend.Source) error {
+	if !p.isLost() || p.backup.site.Promoted > 0 {
+		return nil
+	}
+	log := repository.ReadLog(source)
+	epochs := log.Sight(ctx, history.Line{}, history.Hint{}).Epochs
+	if len(epochs) == 0 { // the recovery reports a log that cannot be read
+		return nil
+	}
+	m, err := node.OfMaster(ctx, p.output, log)
+	newest := epochs[len(epochs)-1]
+	if m.Owns || err != nil || newest.Host == history.Unrecorded {
+		return err
+	}
+	return fault.New(fault.Refused, "%s has the backups of another master: %s on %s", source, newest.Path,
+		newest.Host).Keeping("nothing was changed").
+		Remedy("if that host is still the master, let init set this one up as its standby\n" +
+			"if that host is lost, let init restore the site here")
+}
