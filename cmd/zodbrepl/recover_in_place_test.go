@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -97,6 +98,8 @@ func TestARecoveryInPlaceUndoesTheLastCommitsAndTheStandbyFollows(t *testing.T) 
 			require.Regexp(t, `(?s)^to undo: 2 transactions.*/docs/page .*\nrecovered `, report)
 			require.Regexp(t, `the standbys \(b\) follow by themselves`, report)
 			s.requireUndone()
+			require.Contains(t, s.run(0, "status"), "has not followed the rollback yet")
+			s.run(0, "check")
 			require.Contains(t, s.run(0, "watch --once"+asStandby), "followed a rollback")
 			saved := "b/Data.fs.diverged-" + s.good.String()
 			require.Contains(t, string(s.read(saved+".txt")), "these transactions changed")
@@ -301,6 +304,13 @@ func TestATargetThatIsDownGetsTheRollbackLater(t *testing.T) {
 	s.requireFollowing()
 }
 
+func TestAStandbyThatDoesNotFollowARollbackLags(t *testing.T) {
+	s := newBadDay(t, "directory")
+	s.run(0, s.undo())
+	t.Setenv("ZODBREPL_NOW", time.Now().Add(3*time.Hour).UTC().Format(time.RFC3339))
+	require.Contains(t, s.run(2, "check"), "has not followed the rollback for 3h")
+}
+
 func TestTheNoticeOfAnEarlierReleaseDoesNoHarm(t *testing.T) {
 	s := newBadDay(t, "directory")
 	notice := fmt.Sprintf(`{"format": 1, "host": "a", "announced_at": "2024-03-01T10:00:00Z", "epoch": 1,
@@ -378,6 +388,10 @@ func TestTheServicesKeepRunningThroughARecoveryInPlace(t *testing.T) {
 	require.Contains(t, master.must("recover", "--in-place", "--at", good.String()), "(bms2) follow")
 	goOn()
 	require.FileExists(t, standby.data+".diverged-"+good.String())
+	for _, h := range []*servedHost{master, standby} {
+		h.awaitCheck("ZODBREPL OK")
+		require.NotRegexp(t, "(?i)roll|diverge|removed by a pack", fmt.Sprint(h.notified()))
+	}
 	require.Contains(t, standby.must("rejoin"), "nothing to do")
 
 	master.must("backup", "--full")

@@ -80,6 +80,10 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File) error {
 		if newest == 0 {
 			continue
 		}
+		c.rolledBack = s.awaitedRollback(ctx, *c)
+		if !c.rolledBack.IsZero() {
+			continue
+		}
 		v, err := k.Decide(ctx)
 		if v.Relation == continuity.Unknown {
 			err = cmp.Or(err, k.Damage)

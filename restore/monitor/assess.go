@@ -225,6 +225,10 @@ func (a *assessment) assessProblem(c Copy) {
 
 // assessLag judges how long a copy of a master has been missing transactions.
 func (a *assessment) assessLag(c Copy) {
+	if !c.rolledBack.IsZero() {
+		a.assessRollback(c)
+		return
+	}
 	kind, limit := triage.BackupLag, a.limits.Age
 	if a.away.Name != "" {
 		kind = kind.With(a.away.step)

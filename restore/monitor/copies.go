@@ -94,6 +94,8 @@ type Copy struct {
 	locks     hints.Locks         // that this host sets there
 	lock      lockSample          // as read from the bucket
 	cause     string              // of the Problem, if a record or the recorded condition has it in other words
+	// rolledBack is when the master recorded a rollback that this standby has yet to follow; zero: there is none.
+	rolledBack time.Time
 	// keyDrilled is when the newest drill without a fault began in an encrypted repository, perhaps zero; nil for
 	// others. Only such a drill shows that somebody still has recovery.key.
 	keyDrilled *time.Time
@@ -147,7 +149,7 @@ func runBackup() fault.Step { return fault.Stepf("run %s", fault.Run("backup")) 
 
 // isCounted reports whether Missing tells how much a copy lacks. One without transactions lacks all that were
 // committed since. Of one that Data.fs does not continue, it is not known.
-func (c Copy) isCounted() bool { return c.newest.Position != 0 && !c.apart }
+func (c Copy) isCounted() bool { return c.newest.Position != 0 && !c.apart && c.rolledBack.IsZero() }
 
 // readCopies asks each place, and the standbys that follow it, how much it has of the Data.fs of this master. The
 // first place is the master's own repository.

@@ -21,6 +21,8 @@ func (s Status) Describe(c Copy, since string, now time.Time) string {
 	switch {
 	case c.Problem != "":
 		text = c.Problem
+	case !c.rolledBack.IsZero():
+		text = "has not followed the rollback yet"
 	case c.Missing > 0:
 		text = fmt.Sprintf("is missing %s, %s, %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes), since)
 	case !c.Since.IsZero():

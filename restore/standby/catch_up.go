@@ -54,7 +54,7 @@ func (s *follower) view(ctx context.Context, log history.Sight) history.View {
 func (s *follower) step(ctx context.Context, v history.Verdict, sight history.Sight) error {
 	switch v.Step {
 	case history.ApplyNext:
-		s.noteRollback(ctx, sight)
+		s.state.noteRollback(ctx, s.source.log, sight.Line().At)
 		last, _, _ := sight.End(v.Entry.Epoch)
 		err := s.replay(ctx, v.Entry.Name, last.Name)
 		_, unusable := errors.AsType[*unusableError](err)
@@ -63,7 +63,7 @@ func (s *follower) step(ctx context.Context, v history.Verdict, sight history.Si
 		}
 		return err
 	case history.ApplyFull:
-		s.noteRollback(ctx, sight)
+		s.state.noteRollback(ctx, s.source.log, sight.Line().At)
 		return s.applyFull(ctx, v.Entry.Name)
 	case history.CreateTaken:
 		return s.closeEpoch(ctx, history.Taken, v, sight)

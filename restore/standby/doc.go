@@ -12,7 +12,8 @@
 //     condition; a later full leads past it.
 //   - A Data.fs to which another process has written is refused, and never cut or overwritten. A promoted node never
 //     follows. ZODB's lock is held as long as a watch runs.
-//   - A full never replaces transactions that it lacks, unless a pack explains it.
+//   - A full never replaces transactions that it lacks, unless a pack explains it, or the master has recorded a
+//     rollback and they are saved.
 //   - A promotion that says that it drained has applied everything that its repository had, and nothing can be added
 //     there. It also gets the later transactions of each other copy that can be read. Damage does not prevent a
 //     promotion; a denied read does, and with MustRead a repository that cannot be read.
@@ -53,6 +54,7 @@
 //	catch_up.go              asking the judge, and doing the step of a verdict
 //	replay.go                applying entries; segment.go and step.go verify their bytes
 //	replace.go, pack.go      applying a full backup; what a pack may have removed
+//	rollback.go              saving what a recorded rollback has undone
 //	journal.go               applying the commits of a live backup
 //	succession.go            the steps that make a node the master
 //

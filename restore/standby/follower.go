@@ -53,7 +53,6 @@ type follower struct {
 
 	acceptance string        // the id that an offer of the master must name, "" when none is accepted
 	noDrain    bool          // a promotion does without what is not applied
-	rollback   history.Name  // the newest one that a promotion has seen in a log
 	undrained  error         // why a promotion has not applied the journal to its end
 	patience   time.Duration // how long the source may take to show an increment that was being applied; 0: a day
 }

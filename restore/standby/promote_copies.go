@@ -121,6 +121,8 @@ func (p *promotion) chooseCopies(ctx context.Context, seen history.Sight) error 
 	epoch := max(known, latest.head.Epoch)
 	p.copies = slices.DeleteFunc(p.copies, func(c surveyedCopy) bool { return c.head.Epoch < epoch })
 
+	p.noteRollbacks(ctx)
+
 	isSourceRead := len(seen.Epochs) > 0
 	switch sealed := backend.RequireUnsealed(latest.Place); {
 	case len(p.copies) == 0, seen.Line().At.Epoch == epoch, !isSourceRead && epoch == known:
@@ -141,6 +143,15 @@ func (p *promotion) chooseCopies(ctx context.Context, seen history.Sight) error 
 	p.copies = p.copies[:len(p.copies)-1]
 	*p.s = *reading(p.s, latest.Place)
 	return nil
+}
+
+// noteRollbacks looks for a rollback in each copy that is applied. It works with writer.key, too.
+func (p *promotion) noteRollbacks(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, min(p.DrainLimit, answerLimit))
+	defer cancel()
+	for _, c := range p.copies {
+		p.s.state.noteRollback(ctx, repository.ReadLog(backend.Answering(c.Place, backend.Limits{})), c.head)
+	}
 }
 
 // markCopies records that the other copies may get transactions of the old master until they have the promotion.

@@ -49,6 +49,9 @@ func (o PromoteOptions) plan(ctx context.Context) (res PromoteResult, err error)
 		if err := p.rehearseDrain(ctx, view, v); err != nil {
 			return res, err
 		}
+		if err := (undoing{s}).mustHaveRollback(); err != nil {
+			return res, err
+		}
 	}
 
 	st, report := s.state.current, p.report(p.limited, v)

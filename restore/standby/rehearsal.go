@@ -61,8 +61,8 @@ func (s rehearsal) full(ctx context.Context, full repository.Increment) (err err
 		return err
 	}
 
-	isAhead := false
-	if !hasEnd && at.Position > seg.Position {
+	isAhead, isRollback := false, s.state.meetsRollback(full)
+	if !hasEnd && !isRollback && at.Position > seg.Position {
 		if isAhead, err = repository.HasTransactionAfter(ctx, s.src, full.Entry.Name, at.LastTID); err != nil {
 			return unreadable(ctx, err)
 		}
@@ -70,7 +70,7 @@ func (s rehearsal) full(ctx context.Context, full repository.Increment) (err err
 	switch {
 	case isAhead:
 		seg.Boundary.Boundary = at.Boundary.Boundary
-	case !hasEnd && full.Entry.Data.PackedTo < at.LastTID:
+	case !hasEnd && !isRollback && full.Entry.Data.PackedTo < at.LastTID:
 		return unusable(fault.New(fault.Diverged, "the full backup %s does not have transaction %s", full.File,
 			at.LastTID))
 	}

@@ -74,7 +74,7 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	if err != nil {
 		return err
 	}
-	isRollback := s.meetsRollback(seg.inc)
+	isRollback := s.state.meetsRollback(seg.inc)
 	isAhead, err := s.isAheadOf(ctx, seg)
 	if isAhead {
 		seg, err = s.local.carryOver(ctx, seg, full, index)
@@ -91,7 +91,7 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	}
 	var saved *node.Rejoined
 	if isRollback {
-		saved, err = s.saveUndone(ctx, seg.inc)
+		saved, err = undoing{s}.saveUndone(ctx, seg.inc)
 	} else if !isAhead {
 		err = s.keeps(ctx, seg, index)
 	}
@@ -132,7 +132,7 @@ func (s *follower) replace(ctx context.Context, seg segment) (err error) {
 	}
 	s.index.show(ctx, s.state.current)
 	if isRollback {
-		s.logRollback(seg.inc, saved)
+		undoing{s}.logRollback(seg.inc, saved)
 	}
 	return nil
 }
@@ -154,7 +154,7 @@ func (d *dataFile) build(ctx context.Context, seg segment, into io.Writer) (*fil
 // was being shipped. The source has them after the full backup, which rules out a rollback of the master.
 func (s *follower) isAheadOf(ctx context.Context, full segment) (bool, error) {
 	at := s.state.current.Applied
-	if at.Position <= full.Position || s.meetsRollback(full.inc) {
+	if at.Position <= full.Position || s.state.meetsRollback(full.inc) {
 		return false, nil
 	}
 	if holds, err := full.Holds(s.local.file); !holds || err != nil {

@@ -25,10 +25,13 @@ type Undone struct {
 }
 
 // meetsRollback reports whether the master has recorded a rollback between the applied entry and a full backup.
-func (s *follower) meetsRollback(full repository.Increment) bool {
-	at := s.state.current.Applied
+func (f *stateFile) meetsRollback(full repository.Increment) bool {
+	at := f.current.Applied
 	return at.Position > 0 && full.Entry.Data.HasRollbackAfter(at.Entry.Name)
 }
+
+// undoing has the steps of a follower that meets a rollback.
+type undoing struct{ *follower }
 
 // saveUndone saves the transactions that the staged full backup of a rollback does not have, and their blobs. The
 // result is nil if there are none. What a crash leaves after each point, all of which the next run uses again:
@@ -37,7 +40,7 @@ func (s *follower) meetsRollback(full repository.Increment) bool {
 //	listed       its listing
 //	blobs saved  its blobs
 //	linked       only if the whole Data.fs is saved: that has its second name
-func (s *follower) saveUndone(ctx context.Context, full repository.Increment) (*node.Rejoined, error) {
+func (s undoing) saveUndone(ctx context.Context, full repository.Increment) (*node.Rejoined, error) {
 	staged, closer, err := filestorage.Open(s.data + node.StageExt)
 	if err != nil {
 		return nil, err
@@ -68,7 +71,7 @@ func (s *follower) saveUndone(ctx context.Context, full repository.Increment) (*
 }
 
 // save returns the path of the saved file. A whole Data.fs gets its second name last: it must not grow afterwards.
-func (s *follower) save(ctx context.Context, undone surplus.Surplus, isWhole bool) (saved string, err error) {
+func (s undoing) save(ctx context.Context, undone surplus.Surplus, isWhole bool) (saved string, err error) {
 	if isWhole {
 		saved, err = undone.LinkName()
 	} else {
@@ -100,7 +103,7 @@ func (s *follower) save(ctx context.Context, undone surplus.Surplus, isWhole boo
 const blobCopyLimit = 6 * time.Hour
 
 // saveBlobs saves the blobs of the undone transactions. Those of earlier ones follow when retiredBlobs removes them.
-func (s *follower) saveBlobs(ctx context.Context, undone surplus.Surplus, saved string) error {
+func (s undoing) saveBlobs(ctx context.Context, undone surplus.Surplus, saved string) error {
 	if undone.Blobs == "" {
 		return nil
 	}
@@ -123,7 +126,7 @@ func (s *follower) saveBlobs(ctx context.Context, undone surplus.Surplus, saved 
 }
 
 // cannotSave returns the divergence of a standby that must keep its undone transactions. A promotion refuses it.
-func (s *follower) cannotSave(full repository.Increment, err error) error {
+func (s undoing) cannotSave(full repository.Increment, err error) error {
 	next := s.local.rejoin(s.src)
 	if s.promoting {
 		next = fault.Run("promote", "--data", s.data, "--from", s.src)
@@ -134,7 +137,7 @@ func (s *follower) cannotSave(full repository.Increment, err error) error {
 }
 
 // logRollback tells of a rollback that was followed. saved may be nil.
-func (s *follower) logRollback(full repository.Increment, saved *node.Rejoined) {
+func (s undoing) logRollback(full repository.Increment, saved *node.Rejoined) {
 	if saved == nil {
 		s.logger.Info("followed a rollback of the master", "data", s.data, "increment", full.File)
 		return
@@ -143,30 +146,30 @@ func (s *follower) logRollback(full repository.Increment, saved *node.Rejoined) 
 		"increment", full.File, "saved", saved.Saved, "next", surplus.RemovalStep(saved.Saved).String())
 }
 
-// noteRollback lets a promotion remember the newest rollback of a log, before it applies that log.
-func (s *follower) noteRollback(ctx context.Context, sight history.Sight) {
-	if !s.promoting || s.state.current.Applied.Position == 0 {
+// noteRollback lets a promotion remember the newest rollback that led to the head of a log, before it applies that log.
+func (f *stateFile) noteRollback(ctx context.Context, log *history.Log, head history.Ref) {
+	if !f.promoting || f.current.Applied.Position == 0 {
 		return
 	}
-	newest, ok, _ := s.source.log.NewestIncrement(ctx, sight.Line().At) // the replay reports what cannot be read
-	if !ok || newest.Data.Chain.Compare(s.state.current.Applied.Entry.Name) <= 0 {
+	newest, ok, _ := log.NewestIncrement(ctx, head) // the replay reports what cannot be read
+	if !ok || newest.Data.Chain.Compare(f.current.Applied.Entry.Name) <= 0 {
 		return
 	}
-	if full, ok, _ := s.source.log.FullOf(ctx, newest); ok && full.Data.HasRollbackAfter(s.rollback) {
-		s.rollback = full.Data.LastRollback()
+	if full, ok, _ := log.FullOf(ctx, newest); ok && full.Data.HasRollbackAfter(f.rollback) {
+		f.rollback = full.Data.LastRollback()
 	}
 }
 
 // mustHaveRollback refuses a promotion that could not apply a rollback: the site would get the undone state back.
-func (s *follower) mustHaveRollback() error {
-	if s.givesUp || s.rollback.Compare(s.state.current.Applied.Entry.Name) <= 0 {
+func (s undoing) mustHaveRollback() error {
+	if s.givesUp || s.state.rollback.Compare(s.state.current.Applied.Entry.Name) <= 0 {
 		return nil
 	}
 	promote := fault.Run("promote", "--data", s.data, "--from", s.src)
 	return fault.New(fault.Refused, "the old master was rolled back (entry %s), and this node could not apply that",
-		s.rollback).
+		s.state.rollback).
 		Keeping("nothing was promoted, and no server was started; the epoch of the old master may be closed already").
-		Remedy("if the time was too short: %s\nif the repository is damaged, repair it, and run promote again\n"+
+		Remedy("if the time was too short: %s\nif a copy is damaged or cannot be read, fix that, and promote again\n"+
 			"to get the undone work back, and give up all work since the rollback: %s",
 			promote.With("--drain-limit", "2h"), promote.With("--no-drain"))
 }

@@ -133,6 +133,11 @@ func TestAWatchAndAPromotionFollowARollbackAndSaveTheUndoneWork(t *testing.T) {
 		t.Run("promote/"+name, func(t *testing.T) {
 			u := newBadUpgrade(t)
 			c.do(u)
+			plan, err := u.Promote(func(o *standby.PromoteOptions) { o.DryRun = true })
+			require.NoError(t, err)
+			require.Equal(t, u.G.LastTID(), plan.LastTID)
+			require.Empty(t, u.saved())
+
 			res, err := u.Promote()
 			require.NoError(t, err)
 			require.True(t, res.Drained)
@@ -185,7 +190,7 @@ func TestAPromotionThatCannotApplyARollbackNeedsNoDrain(t *testing.T) {
 	u := newBadUpgrade(t)
 	require.NoError(t, os.Truncate(u.DataFileOf(u.rollBack()), 10))
 	before := u.StandbyBytes()
-	for _, isDry := range []bool{false, false} {
+	for _, isDry := range []bool{true, false, false} {
 		_, err := u.Promote(func(o *standby.PromoteOptions) { o.DryRun = isDry })
 		require.ErrorIs(t, err, fault.Refused)
 		require.Contains(t, fault.Next(err), "--no-drain")
@@ -225,4 +230,32 @@ func TestARollbackThatIsKilledBeforeItsEntryIsRecordedByAnyBackup(t *testing.T) 
 	u.StepBlobs(78)
 	u.follow()
 	u.requireSaved(1)
+}
+
+func TestAPromotionFindsARollbackThatOnlyAnotherCopyHas(t *testing.T) {
+	for _, isDamaged := range []bool{false, true} {
+		u := newBadUpgrade(t)
+		u.PutBack(u.good)
+		full := u.Backup(restoretest.Replaced, u.BackingUpBlobs)
+		u.Grow(1)
+		u.Backup(u.BackingUpBlobs)
+		if isDamaged {
+			require.NoError(t, os.Remove(u.Repo.Path(full.File)))
+		}
+
+		for _, isDry := range []bool{true, false} {
+			res, err := u.Promote(func(o *standby.PromoteOptions) {
+				o.DryRun, o.Copies = isDry, []standby.Copy{{Name: "other", Place: u.Repo}}
+			})
+			if isDamaged {
+				require.ErrorContains(t, err, "was rolled back")
+				continue
+			}
+			require.NoError(t, err)
+			require.Equal(t, u.G.LastTID(), res.LastTID)
+		}
+		if !isDamaged {
+			u.requireSaved(1)
+		}
+	}
 }

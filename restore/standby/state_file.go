@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -16,6 +17,8 @@ type stateFile struct {
 
 	current node.State // a change in place becomes durable with the next write
 	renewed bool       // the node id in current is not written yet
+
+	rollback history.Name // the newest one that a promotion has seen in any copy
 }
 
 // read replaces the state in memory by the state on disk.

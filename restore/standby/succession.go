@@ -115,7 +115,7 @@ const mostLed = 32
 
 // keepEntry puts the promoted entry into the state.
 func (s *follower) keepEntry(ctx context.Context, name history.Name, drained bool) error {
-	if err := s.mustHaveRollback(); err != nil {
+	if err := (undoing{s}).mustHaveRollback(); err != nil {
 		return err
 	}
 	if s.local.file != nil {

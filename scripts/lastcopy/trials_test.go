@@ -373,7 +373,16 @@ var trials = map[string]func(s *site) trial{
 		s.write("a/Data.fs", back.file)
 		s.commit("a")
 		s.run(backup+" --replaced", ship)
-		return trial{line: watch, code: 5, loss: func(int) error { return s.keeps("b", own) }}
+		return trial{line: watch, loss: func(int) error { return s.keeps("b", own) }}
+	},
+	"watch meets a master that was rolled back and packed": func(s *site) trial {
+		back, own := s.begin(), s.commit("a")
+		s.run(backup, ship, watch)
+		s.write("a/Data.fs", back.file)
+		s.commit("a")
+		s.pack("a")
+		s.run(backup+" --replaced", ship)
+		return trial{line: watch + " --blob-grace 1ms", loss: func(int) error { return s.keeps("b", own) }}
 	},
 	"watch meets the commit of a server": func(s *site) trial {
 		s.begin(backup, ship, watch)

@@ -1,0 +1,45 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"zodbrepl/incremental/finding/triage"
+	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
+)
+
+// rollbackLimit is the least time that a standby has for a rollback: a full backup must be shipped, and built there.
+const rollbackLimit = 2 * time.Hour
+
+// awaitedRollback returns when the master has recorded a rollback that a standby has yet to follow, or the zero time.
+// Until then that standby has transactions that Data.fs does not, which is a lag and no divergence.
+func (s *Status) awaitedRollback(ctx context.Context, standby Copy) time.Time {
+	own, applied := s.Copies[0], standby.newest.Entry.Name
+	if !standby.Standby || standby.Problem != "" || standby.LastTID == 0 || own.place == nil || own.Problem != "" ||
+		own.newest.Entry.Compare(applied) <= 0 {
+		return time.Time{}
+	}
+
+	log := repository.ReadLog(own.place)
+	newest, ok, _ := log.NewestIncrement(ctx, own.newest.Entry) // without these entries, the standby is reported
+	if !ok || newest.Data.Chain.Compare(applied) <= 0 {
+		return time.Time{}
+	}
+	full, ok, _ := log.FullOf(ctx, newest)
+	if !ok || !full.Data.HasRollbackAfter(applied) {
+		return time.Time{}
+	}
+	rollback, err := log.Read(ctx, full.Data.LastRollback())
+	if err != nil {
+		return time.Time{}
+	}
+	return rollback.Created
+}
+
+// assessRollback judges how long a standby has not followed a rollback.
+func (a *assessment) assessRollback(c Copy) {
+	kind := triage.StandbyLag.With(fault.Stepf("%s%s", triage.StandbyLag.Next, c.over))
+	a.assessAge(kind, c.Where, c.Where, c.rolledBack, max(a.limits.Lag, rollbackLimit),
+		c.Where+" has not followed the rollback")
+}
