@@ -11,8 +11,8 @@ import (
 )
 
 // CutBack truncates o.Output at the commit boundary end, for a recovery point that no backup has. The later
-// transactions are lost. Their blobs are moved to <blob directory>.replaced, and counted. The caller holds ZODB's lock.
-// CutBack needs no space for a second Data.fs. A crash leaves, at each point, what the next call continues:
+// transactions are lost. Their blobs are moved to <blob directory>.replaced, and counted. The caller holds ZODB's
+// lock. No space is needed for a second Data.fs. A crash leaves, at each point, what the next call continues:
 //
 //	unindexed   the whole output without its index, and the list of the blobs to move
 //	cut back    the truncated output; then as after "blob moved" in a recovery

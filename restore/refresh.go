@@ -27,7 +27,8 @@ func (r *recovery) write(ctx context.Context) error {
 	}
 	defer closer.Close()
 	isDone := r.InPlace && endsEmpty(ctx, old, r.At.TID)
-	if r.rollsBack(old) && !r.Discard && !isDone { // the repository must prove to have the commits that the output loses
+	// The repository must prove to have the commits that the output loses.
+	if r.rollsBack(old) && !r.Discard && !isDone {
 		return r.build(ctx)
 	}
 	stored := r.increments
@@ -42,7 +43,7 @@ func (r *recovery) write(ctx context.Context) error {
 	return r.extendOrBuild(ctx, true)
 }
 
-// endsEmpty reports whether a file ends with an empty transaction, and has no other kind after a tid, unless that is 0.
+// endsEmpty reports whether a file ends with an empty transaction, and has only such after a tid; 0 sets no limit.
 func endsEmpty(ctx context.Context, f *filestorage.File, after filestorage.TID) (isEmpty bool) {
 	ext, err := f.LastCommit(ctx)
 	if err != nil {

@@ -42,7 +42,8 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 		}
 		right := fault.Text("recover from the target or rejoin it")
 		if v.Rule == history.WentBack {
-			right = fault.Stepf("%s\nto resume from the target on this host, stop ZEO, then: %s", right, history.Resume)
+			right = fault.Stepf("%s\nto resume from the target on this host, stop ZEO, then: %s", right,
+				history.Resume)
 		}
 		err = fault.New(nil, "").Because(err).Remedy("compare the two histories: %s\n"+
 			"if that of the target is right, %s\n"+moved+"\n"+

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/clientcache"
 )
@@ -25,7 +29,8 @@ func requireExpired(t *testing.T, state []byte, data string) {
 	require.NoError(t, err)
 	testkit.RequireSame(t, state, content[:min(len(state), len(content))])
 	require.True(t, clientcache.HasOnlyEmptyEnd(t.Context(), data, int64(len(state))))
-	require.Equal(t, clientcache.DefaultQueueSize, strings.Count(string(content[len(state):]), clientcache.Description))
+	appended := string(content[len(state):])
+	require.Equal(t, clientcache.DefaultQueueSize, strings.Count(appended, clientcache.Description))
 }
 
 func (s *offsite) lastTID() filestorage.TID {
@@ -380,4 +385,38 @@ func TestTheSameCommandFinishesTheReturnFromASnapshot(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestEachDatabaseOfAHostThatWentBackKeepsItsOwnLatestState(t *testing.T) {
+	inEmptyDirectory(t, "host", "host/main", "host/main/repo", "host/other", "host/other/repo", "main", "other")
+	config := "storages:\n"
+	for _, name := range []string{"main", "other"} {
+		config += fmt.Sprintf("  %s: {data: host/%[1]s/Data.fs, repository: host/%[1]s/repo, targets: [%[1]s]}\n",
+			name)
+		require.NoError(t, grow("host/"+name+"/Data.fs", true, 1, 100, "2024-03-01T10:00:00Z", false))
+	}
+	require.NoError(t, os.WriteFile("site.yaml", []byte(config), 0o600))
+	t.Setenv("ZODBREPL_CONFIG", "site.yaml")
+	said(t, 0, "backup")
+
+	goBack := (&offsite{blobSite: blobSite{t: t}}).snapshot("host")
+	require.NoError(t, grow("host/main/Data.fs", false, 1, 100, "2024-03-01T10:10:00Z", false))
+	require.NoError(t, grow("host/other/Data.fs", false, 1, 100, "2024-03-01T10:20:00Z", false))
+	said(t, 0, "backup")
+	main, other := sizeOfData(t, "host/main"), sizeOfData(t, "host/other")
+	goBack()
+
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	ctx = crashpoint.With(ctx, func(point string) {
+		if point == "recovered in place" {
+			interrupt()
+		}
+	})
+	const line = "recover --in-place --at latest"
+	require.NotZero(t, runUntil(ctx, strings.Fields("zodbrepl "+line), io.Discard, io.Discard))
+	said(t, 0, line)
+	requireCutAt(t, main, "host/main")
+	requireCutAt(t, other, "host/other")
+	said(t, 0, "backup")
 }

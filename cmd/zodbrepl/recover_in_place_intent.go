@@ -40,6 +40,8 @@ type intent struct {
 	// Given is the recovery point as it was typed, and Exact the same in a form that means the same at any time.
 	Given string `json:"given_at,omitempty"`
 	Exact string `json:"exact_at,omitempty"`
+	// IsLatest: Exact stands for the newest state of this database, so it is not that of the others.
+	IsLatest bool `json:"is_latest,omitempty"`
 	// HasUnsaved: commits are given up that are in no increment.
 	HasUnsaved bool `json:"has_unsaved,omitempty"`
 }
@@ -116,6 +118,7 @@ func (p *inPlace) takeOverIntent(ctx context.Context) {
 	p.intent = n
 	if !isSameCommand {
 		p.intent.Exact = ""
+		p.intent.IsLatest = false
 		p.intent.After = history.Name{}
 	}
 }
@@ -123,7 +126,9 @@ func (p *inPlace) takeOverIntent(ctx context.Context) {
 // readPoint returns the recovery point of some databases: that of an interrupted run, or else --at. It is nil if a
 // person is to be asked.
 func readPoint(ctx context.Context, out *ui.Console, all ...*inPlace) (*moment.Value, error) {
-	i := slices.IndexFunc(all, func(p *inPlace) bool { return p.intent.Exact != "" })
+	i := slices.IndexFunc(all, func(p *inPlace) bool {
+		return p.intent.Exact != "" && (len(all) == 1 || !p.intent.IsLatest)
+	})
 	if i < 0 {
 		if len(all) == 1 && all[0].isAsking(out) {
 			return nil, nil

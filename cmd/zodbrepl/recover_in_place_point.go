@@ -98,7 +98,8 @@ func (p *inPlace) locateUnsaved(ctx context.Context) (res restore.RecoverResult,
 }
 
 // lastUpTo counts the transactions of a Data.fs from first up to a tid, and returns the last one. 0 means no limit.
-func lastUpTo(ctx context.Context, data string, first, tid filestorage.TID) (last filestorage.Transaction, count int64) {
+func lastUpTo(ctx context.Context, data string, first, tid filestorage.TID) (last filestorage.Transaction,
+	count int64) {
 	err := walkBack(ctx, data, func(t filestorage.Transaction) bool {
 		if t.TID >= first && (tid == 0 || t.TID <= tid) {
 			if count++; count == 1 {

@@ -68,6 +68,11 @@ func prepareSeveral(ctx context.Context, all []*inPlace, out *ui.Console) error 
 
 	for _, p := range all {
 		p.point = point
+		if p.intent.IsLatest {
+			if p.point, err = readPoint(ctx, out, p); err != nil {
+				return err
+			}
+		}
 		if p.DryRun || p.Before != "" {
 			continue
 		}

@@ -48,6 +48,7 @@ func (p *inPlace) examineTargets(ctx context.Context) error {
 	if p.stale.hasOwnCommits && !p.discard && !p.IsRepositoryTyped {
 		return p.refuseTwoHistories(own)
 	}
+	p.intent.IsLatest = true
 	p.point = &moment.Value{TID: ahead.Last, Before: p.point.Before}
 	return nil
 }

@@ -21,6 +21,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/restore"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -210,10 +211,13 @@ func (s *site) keeps(dir string, commits ...commit) error {
 	return nil
 }
 
-// isAt returns an error unless a directory has the Data.fs of a commit, and every blob that it refers to.
+// isAt returns an error unless a directory has the Data.fs of a commit, and every blob that it refers to. Empty
+// transactions may follow.
 func (s *site) isAt(dir string, c commit) error {
 	data, blobs := s.path(dir+"/Data.fs"), s.path(dir+"/blobs")
-	if got, _ := os.ReadFile(data); !bytes.Equal(got, c.file) {
+	got, _ := os.ReadFile(data)
+	isExpired := bytes.HasPrefix(got, c.file) && clientcache.HasOnlyEmptyEnd(s.t.Context(), data, int64(len(c.file)))
+	if !bytes.Equal(got, c.file) && !isExpired {
 		return fmt.Errorf("%s/Data.fs is not that of %s", dir, c.tid)
 	}
 	layout, err := filestorage.FindBlobLayout(blobs)

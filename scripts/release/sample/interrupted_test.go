@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/restore/clientcache"
 )
 
 func resumeRollback(s *site) {
@@ -18,7 +20,8 @@ func resumeRollback(s *site) {
 	require.NoError(s.t, json.Unmarshal(s.read(record), &notice))
 	require.Contains(s.t, s.wait(rollBack(s), 0).stderr.String(), "with the recovery point "+notice.Exact)
 	good := s.last("good")
-	require.Equal(s.t, good.SHA256, s.files("bms1").SHA256)
+	require.Equal(s.t, good.SHA256, hash(s.read("bms1/Data.fs")[:good.Size]))
+	require.True(s.t, clientcache.HasOnlyEmptyEnd(s.t.Context(), s.path("bms1/Data.fs"), int64(good.Size)))
 	require.NoFileExists(s.t, s.path(record))
 
 	if record == rollbackNotice { // the entry of such a release does not say that it is a rollback
@@ -27,7 +30,8 @@ func resumeRollback(s *site) {
 		s.watch("bms2", "share")
 	}
 	s.run("bms2", rejoin)
-	require.Equal(s.t, good.SHA256, s.files("bms2").SHA256)
+	s.watch("bms2", "share")
+	require.Equal(s.t, s.files("bms1").SHA256, s.files("bms2").SHA256)
 	s.requireMoments("share", s.last("undone"))
 }
 
