@@ -16,7 +16,7 @@ func (s *shipment) readNews(ctx context.Context) error {
 		return nil
 	}
 	var err error
-	s.news, err = repository.ReadNews(ctx, s.target, clock.Now(ctx))
+	s.news, err = repository.ReadNews(ctx, s.target, clock.Now(ctx), s.hint.News)
 	s.isQuiet = s.news.Confirms(s.hint.News)
 	if !s.isQuiet {
 		s.hint.News = repository.News{}

@@ -11,6 +11,11 @@ type Bucket interface {
 	Now() (time.Time, error)
 	// Versions returns nil unless an answer has shown that the bucket has versioning.
 	Versions() Versioned
+	// Bookmarks returns the keys at which files were found that have moved, as they do in a versioned bucket when they
+	// are often replaced; "": none. With UseBookmarks, another process reads such a file without a listing.
+	Bookmarks() string
+	// UseBookmarks takes the result of Bookmarks, and its time. Those that are old or invalid are not used.
+	UseBookmarks(text string, made time.Time)
 }
 
 // BucketOf returns the bucket below a place, and nil for any other storage.

@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"encoding/json"
+	"strings"
 	"time"
 
 	"zodbrepl/incremental/backend"
@@ -14,7 +15,7 @@ import (
 
 // Arrival is the lease of an older chain that is being copied into a repository. It keeps a prune away like that of a
 // reader. It also says that a file of the chain may be there before its entry, which would otherwise show a loss. Its
-// name is fixed, so the next run ends the lease of one that was killed.
+// name is known, so the next run ends the lease of one that was killed.
 type Arrival struct {
 	place   backend.Place
 	chain   repository.Stamp
@@ -26,8 +27,19 @@ func NewArrival(place backend.Place, chain repository.Stamp) *Arrival {
 	return &Arrival{place: place, chain: chain}
 }
 
-func arrivalName(chain repository.Stamp) string {
-	return "readers/" + string(chain) + ".0000000000000000"
+// The name of an Arrival ends with ten digits: zeros, or in a versioned bucket the hour, because a chain whose copy
+// fails gets a new lease in each run.
+const (
+	noHour     = "0000000000"
+	hourLayout = "2006010215"
+)
+
+func arrivalName(chain repository.Stamp, hour string) string {
+	return "readers/" + string(chain) + ".000000" + hour
+}
+
+func isArrival(lease repository.Reader, chain repository.Stamp) bool {
+	return strings.HasPrefix(lease.File, arrivalName(chain, ""))
 }
 
 // Renew writes the lease, unless it has done so within the last hour.
@@ -43,11 +55,26 @@ func (a *Arrival) Renew(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return backend.WriteFile(ctx, a.place, arrivalName(a.chain), append(content, '\n'))
+	hour := noHour
+	if backend.VersionsOf(a.place) != nil {
+		hour = now.UTC().Format(hourLayout)
+	}
+	return backend.WriteFile(ctx, a.place, arrivalName(a.chain, hour), append(content, '\n'))
 }
 
 // Release ends the lease. One that cannot be removed expires.
-func (a *Arrival) Release(ctx context.Context) { _ = a.place.Remove(ctx, arrivalName(a.chain)) }
+func (a *Arrival) Release(ctx context.Context) {
+	if backend.VersionsOf(a.place) == nil {
+		_ = a.place.Remove(ctx, arrivalName(a.chain, noHour))
+		return
+	}
+	leases, _ := repository.ReadReaders(ctx, a.place, "")
+	for _, lease := range leases {
+		if isArrival(lease, a.chain) {
+			_ = a.place.Remove(ctx, lease.File)
+		}
+	}
+}
 
 // IsArriving reports whether a file without an entry belongs to a chain with an Arrival. In doubt it does not.
 func IsArriving(ctx context.Context, src backend.Source, past *repository.Past, file string) bool {
@@ -60,7 +87,7 @@ func IsArriving(ctx context.Context, src backend.Source, past *repository.Past, 
 	}
 	leases, _ := repository.ReadReaders(ctx, src, "")
 	for _, lease := range leases {
-		if !lease.Expired(ctx) && (lease.File == arrivalName(chain) || lease.File == arrivalName(stamp)) {
+		if !lease.Expired(ctx) && (isArrival(lease, chain) || isArrival(lease, stamp)) {
 			return true
 		}
 	}

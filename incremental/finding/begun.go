@@ -58,7 +58,9 @@ func (f file) isBegun() bool { return strings.HasSuffix(f.name, begunExt) }
 
 // readBegun reads the file of an announced examination, and reports whether that has not ended.
 func (f *file) readBegun(ctx context.Context, listed fs.DirEntry) bool {
-	if fi, err := listed.Info(); err == nil && fi.Size() == 0 {
+	// A bucket may list the size of an earlier generation.
+	hasSize := !backend.AbilitiesOf(f.in.place).Has(backend.StoresObjects)
+	if fi, err := listed.Info(); hasSize && err == nil && fi.Size() == 0 {
 		return false
 	}
 	if f.err = f.read(ctx); f.err != nil {

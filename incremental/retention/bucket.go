@@ -2,6 +2,7 @@ package retention
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io/fs"
 	"slices"
@@ -17,8 +18,9 @@ import (
 // ErrMayNotDelete matches the error of Prune for an account that may not delete in a bucket. Nothing was changed.
 var ErrMayNotDelete = errors.New("the account may not delete")
 
-// deleteProbe is a name that no file has.
-const deleteProbe = "zodbrepl.delete.probe"
+// deleteProbe returns a name that no file has. It is new each time, because its removal leaves a version in a
+// versioned bucket.
+func deleteProbe() string { return "zodbrepl.delete." + rand.Text() + ".probe" }
 
 func isBucket(src backend.Source) bool { return backend.AbilitiesOf(src).Has(backend.StoresObjects) }
 
@@ -31,7 +33,7 @@ func (p *prune) requireDeletion(ctx context.Context, place backend.Place) error 
 	if _, err := place.Facts(ctx, ""); err != nil { // a denied read is another problem
 		return err
 	}
-	err := place.Remove(ctx, deleteProbe)
+	err := place.Remove(ctx, deleteProbe())
 	if !errors.Is(err, fs.ErrPermission) || backend.AbilitiesOf(place).Has(backend.IsPast) {
 		return err
 	}

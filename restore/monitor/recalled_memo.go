@@ -77,13 +77,13 @@ func (o *StatusOptions) prepare(ctx context.Context, mayAbridge bool) (buckets [
 		}
 		r.Source = listOnce(catalog.ShortLog(src, r.ends))
 		if r.file != "" {
-			r.memo.News, r.down = repository.ReadNews(ctx, src, clock.Now(ctx))
 			m, ok := r.readMemo(ctx)
+			r.memo.News, r.down = repository.ReadNews(ctx, src, clock.Now(ctx), m.News)
 			if m.Where == r.memo.Where { // also if it is outdated
 				r.memo.Blobs = m.Blobs
 				r.memo.BlobsOf = m.BlobsOf
 			}
-			if ok && mayAbridge {
+			if ok && mayAbridge && r.memo.News.Confirms(m.News) {
 				r.abridge(ctx, m, head, own)
 			}
 			buckets = append(buckets, r)
@@ -130,7 +130,7 @@ func (r *recalled) readMemo(ctx context.Context) (m memo, ok bool) {
 	if err != nil || strictjson.Decode(b, &m) != nil || m.Lists == nil || m.Files == nil {
 		return m, false
 	}
-	return m, m.Where == r.memo.Where && m.Live == r.memo.Live && r.memo.News.Confirms(m.News)
+	return m, m.Where == r.memo.Where && m.Live == r.memo.Live
 }
 
 // copyOf returns the copy that a bucket is, if the reading has found no fault there.
@@ -170,10 +170,19 @@ func (s Status) memoOf(ctx context.Context, r *recalled) (encoded []byte, ok boo
 	if !c.followed && c.journaled == 0 { // only a live backup of this master would write one
 		m.Lists[journal.Dir] = []string{}
 	}
-	// Where an account may not delete, the remains of ended findings stay for ever.
+	m.News = m.News.Bookmarked(r.whole)
+
+	// With versioning, or where an account may not delete, the remains of ended records stay for ever.
+	held, err := holds.Read(ctx, r, clock.Now(ctx))
+	hasHolds := err != nil || len(held.Holds) > 0
 	m.Lists[findingsDir] = slices.DeleteFunc(m.Lists[findingsDir], func(name string) bool {
-		return name != path.Base(holds.File)
+		return name != path.Base(holds.File) || !hasHolds
 	})
+	if nodes, ok := m.Lists[standbyDir]; ok {
+		m.Lists[standbyDir] = slices.DeleteFunc(nodes, func(node string) bool {
+			return repository.IsRetiredStatus(m.Files[standbyDir+"/"+node])
+		})
+	}
 	maps.DeleteFunc(m.Files, func(name string, _ []byte) bool {
 		return path.Dir(name) == standbyDir || path.Dir(name) == findingsDir
 	})

@@ -46,6 +46,8 @@ func readAt(content io.ReaderAt, p []byte, at int64) error {
 
 // payload is the body of one request. It can be read again for a retry.
 type payload struct {
+	metadata map[string]string // of the object
+
 	content  io.ReaderAt
 	at, size int64
 	md5      [md5.Size]byte

@@ -10,6 +10,7 @@
 //     also when it is fetched in parallel ranges.
 //   - With lock=, every object that a recovery needs is written with a lock, dated by the clock of the store.
 //   - With as-of=, nothing that was written or deleted after that time has an effect, and nothing is written.
+//   - In a versioned bucket, a file that is replaced again and again moves to a new key after 500 writes.
 //   - Memory does not grow with the size of a file. No error or log line contains a credential.
 //
 // docs/s3.md is the manual, and docs/format-bucket.md describes the objects.

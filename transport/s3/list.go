@@ -35,9 +35,11 @@ func (b *Bucket) ListAtLeast(ctx context.Context, part dirlimit.Part) ([]fs.DirE
 	var entries []fs.DirEntry
 	// Other objects at the top may be those of any program, and seaweedfs lists directories that have been emptied.
 	ours, others := false, 0
-	err := b.listPart(ctx, part, func(e *entry) bool {
+	err := b.listPart(ctx, part, 0, func(e *entry) bool {
 		ours = ours || !e.dir && (dir != "" || e.name == markerName)
-		if dir != "" || e.name != markerName && e.name != probeName && e.name != lockProbeName {
+		isInternal := dir == "" && (e.name == markerName || e.name == probeName || e.name == lockProbeName) ||
+			e.dir && strings.HasSuffix(e.name, generationsExt)
+		if !isInternal {
 			entries = append(entries, e)
 		}
 		if !dirlimit.IsOfHistory(e.name) {
@@ -69,13 +71,13 @@ func (b *Bucket) ListAtLeast(ctx context.Context, part dirlimit.Part) ([]fs.DirE
 }
 
 func (b *Bucket) hasLog(ctx context.Context) (has bool, err error) {
-	err = b.listPart(ctx, dirlimit.Part{Dir: logDir}, func(e *entry) bool { has = !e.dir; return !has })
+	err = b.listPart(ctx, dirlimit.Part{Dir: logDir}, 0, func(e *entry) bool { has = !e.dir; return !has })
 	return has, err
 }
 
 // listPart sends every listing of objects, and yields the entries until yield returns false. Some may be outside the
-// part.
-func (b *Bucket) listPart(ctx context.Context, part dirlimit.Part, yield func(*entry) bool) error {
+// part. size is that of a page; 0: the store chooses it.
+func (b *Bucket) listPart(ctx context.Context, part dirlimit.Part, size int32, yield func(*entry) bool) error {
 	dir := part.Dir
 	if b.isPast() {
 		return b.listPast(ctx, dir, yield)
@@ -84,6 +86,9 @@ func (b *Bucket) listPart(ctx context.Context, part dirlimit.Part, yield func(*e
 	in := &s3.ListObjectsV2Input{Bucket: &b.at.bucket, Prefix: new(prefix + part.Prefix), Delimiter: new("/")}
 	if part.After != "" {
 		in.StartAfter = new(prefix + part.After)
+	}
+	if size > 0 {
+		in.MaxKeys = &size
 	}
 	add := func(key string, e entry) bool {
 		name, ok := strings.CutPrefix(key, prefix)

@@ -76,7 +76,7 @@ func (b *Bucket) LockLeft(ctx context.Context, name string) (time.Duration, erro
 
 // needsLock reports whether a recovery may need a file. An unknown name does.
 func needsLock(name string) bool {
-	switch top, _, _ := strings.Cut(name, "/"); top {
+	switch top, _, _ := strings.Cut(name, "/"); strings.TrimSuffix(top, generationsExt) {
 	case "standby", "readers", "findings", "drills", "hints", "zodbrepl.news", "zodbrepl.site":
 		return false
 	}
@@ -194,20 +194,21 @@ func (b *Bucket) probeLock(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := b.overwrite(ctx, lockProbeName, inMemory([]byte("zodbrepl tests object lock here.\n"))); err != nil {
+	probe, err := b.replaceFile(ctx, lockProbeName, inMemory([]byte("zodbrepl tests object lock here.\n")))
+	if err != nil {
 		return err
 	}
-	switch has, err := b.lockedUntil(ctx, lockProbeName); {
+	switch has, err := b.lockedUntil(ctx, probe); {
 	case err != nil:
 		return err
 	case has.Before(until.Add(-time.Minute)): // the servers of a store differ in their clocks
 		return cannotLock(b, "the store ignores the lock of a new object")
 	}
 	until = until.Add(10 * time.Minute)
-	if err := b.lockUntil(ctx, lockProbeName, until); err != nil {
+	if err := b.lockUntil(ctx, probe, until); err != nil {
 		return err
 	}
-	has, err := b.lockedUntil(ctx, lockProbeName)
+	has, err := b.lockedUntil(ctx, probe)
 	if err == nil && has.Before(until) {
 		return cannotLock(b, "the store ignores the extension of a lock")
 	}

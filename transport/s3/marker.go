@@ -174,7 +174,7 @@ func (b *Bucket) MendMarker(ctx context.Context) (name string, _ error) {
 func (b *Bucket) noRepository(ctx context.Context) error {
 	var data string
 	seen := 0
-	_ = b.listPart(ctx, dirlimit.Part{}, func(e *entry) bool { // it only improves the message
+	_ = b.listPart(ctx, dirlimit.Part{}, 0, func(e *entry) bool { // it only improves the message
 		if _, err := time.Parse("2006-01-02-15-04-05"+path.Ext(e.name), e.name); err == nil && isBulk(e.name) {
 			data = e.name
 		}

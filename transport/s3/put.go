@@ -126,7 +126,7 @@ func (b *Bucket) publish(ctx context.Context, name, to string, exclusive bool) e
 	case p.small != nil && exclusive:
 		err = b.create(ctx, to, p.small)
 	case p.small != nil:
-		err = b.overwrite(ctx, to, p.small)
+		_, err = b.replaceFile(ctx, to, p.small)
 	case p.upload.name != to:
 		err = fault.New(nil, "the upload of %s cannot be published as %s", backend.PathOf(b, p.upload.name), to)
 	default:
@@ -146,7 +146,8 @@ func (b *Bucket) publish(ctx context.Context, name, to string, exclusive bool) e
 	return err
 }
 
-// Remove implements backend.Place. A name in transit is no object, so its removal needs no right to delete.
+// Remove implements backend.Place. A name in transit is no object, so its removal needs no right to delete. In a
+// versioned bucket, the error is fs.ErrPermission for a file that is rewritten: see keepsCount.
 func (b *Bucket) Remove(ctx context.Context, names ...string) error {
 	for _, name := range names {
 		if err := b.remove(ctx, name); err != nil {
@@ -175,6 +176,10 @@ func (b *Bucket) remove(ctx context.Context, name string) error {
 	if k, err := b.check(ctx); err != nil || !k.exists {
 		return err
 	}
+	if b.keepsCount(name) {
+		return b.refuseRemoval(ctx, name)
+	}
+	b.dropBookmark(name)
 	_, err := call(ctx, b.request(mayDelete, name), (*client).DeleteObject,
 		&s3.DeleteObjectInput{Bucket: &b.at.bucket, Key: new(b.at.key(name))})
 	if failureIn(err).is(noSuchKey) {

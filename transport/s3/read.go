@@ -24,7 +24,7 @@ const toEnd = math.MaxInt64
 // parallel ranges.
 func (b *Bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	crashpoint.Reading(ctx, b.String(), name)
-	d, err := b.download(ctx, name, 0, toEnd)
+	d, err := b.downloadFile(ctx, name, 0, toEnd)
 	if err = b.mustHave(ctx, name, d, err); err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (b *Bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 // requests far more than that.
 func (b *Bucket) OpenBeginning(ctx context.Context, name string, bytes int64) (io.ReadCloser, error) {
 	crashpoint.Reading(ctx, b.String(), name)
-	d, err := b.download(ctx, name, 0, max(bytes, 1))
+	d, err := b.downloadFile(ctx, name, 0, max(bytes, 1))
 	if err = b.mustHave(ctx, name, d, err); err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (b *Bucket) OpenBeginning(ctx context.Context, name string, bytes int64) (i
 // file that is too short.
 func (b *Bucket) Tail(ctx context.Context, name string, at int64) ([]byte, error) {
 	from := max(0, at-1)
-	d, err := b.download(ctx, name, from, at+backend.MaxTail)
+	d, err := b.downloadFile(ctx, name, from, at+backend.MaxTail)
 	if err = b.mustHave(ctx, name, d, err); err != nil {
 		return nil, err
 	}
@@ -72,7 +72,8 @@ func (b *Bucket) Facts(ctx context.Context, name string) (backend.Facts, error) 
 	if name == "" || name == "." {
 		return backend.Facts{Free: -1, Files: -1}, b.mustExist(ctx)
 	}
-	d, err := b.stat(ctx, name)
+	d, err := b.downloadFile(ctx, name, 0, 1)
+	d.finishStat()
 	if err = b.mustHave(ctx, name, d, err); err != nil {
 		return backend.Facts{}, err
 	}
@@ -95,11 +96,16 @@ func (b *Bucket) mustHave(ctx context.Context, name string, d *download, err err
 // body that would tell a missing key from a missing bucket, or a denial from expired credentials.
 func (b *Bucket) stat(ctx context.Context, name string) (*download, error) {
 	d, err := b.download(ctx, name, 0, 1)
+	d.finishStat()
+	return d, err
+}
+
+// finishStat ends a download of the first byte. d may be nil.
+func (d *download) finishStat() {
 	if d != nil {
 		_, _ = d.body.Read(make([]byte, 1)) // so that the connection is kept
 		d.Close()
 	}
-	return d, err
 }
 
 // download reads a range of one version of an object.
@@ -121,6 +127,7 @@ type download struct {
 	etag      string
 	versionID string
 	written   time.Time
+	metadata  map[string]string
 }
 
 // download begins to read the bytes from at to before end. It returns nil if the store has no such key.
@@ -192,7 +199,7 @@ func (d *download) get(ranged bool) error {
 			return err
 		}
 		d.body, d.size, d.end = out.Body, size, min(d.end, size)
-		d.versionID = aws.ToString(out.VersionId)
+		d.versionID, d.metadata = aws.ToString(out.VersionId), out.Metadata
 		d.etag, d.written = aws.ToString(out.ETag), aws.ToTime(out.LastModified)
 		return nil
 	})

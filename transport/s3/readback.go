@@ -48,14 +48,18 @@ func (b *Bucket) confirmLock(ctx context.Context, name string) error {
 // Times have whole seconds, so that shows only on the probe of an earlier run. A listing may show it only after the
 // probe is replaced. Such a store is not refused: its locks still keep the data.
 func (b *Bucket) probeLockAndTimes(ctx context.Context) error {
-	before, unknown := b.stat(ctx, lockProbeName)
+	probe, err := b.objectOf(ctx, lockProbeName)
+	if err != nil {
+		return err
+	}
+	before, unknown := b.stat(ctx, probe)
 	if before == nil {
 		b.logUnknownTimes(unknown)
 		return b.probeLock(ctx)
 	}
-	listed := b.probeTimes(ctx)
-	b.logUnknownTimes(b.ExtendLock(ctx, lockProbeName))
-	after, unknown := b.stat(ctx, lockProbeName)
+	listed := b.probeTimes(ctx, probe)
+	b.logUnknownTimes(b.ExtendLock(ctx, probe))
+	after, unknown := b.stat(ctx, probe)
 	b.logUnknownTimes(unknown)
 	if err := b.probeLock(ctx); err != nil {
 		return err
@@ -65,7 +69,7 @@ func (b *Bucket) probeLockAndTimes(ctx context.Context) error {
 		b.creationOf(after.versionID, after.written, now).
 			After(b.creationOf(before.versionID, before.written, now))
 	if len(listed) > 0 {
-		for id, written := range b.probeTimes(ctx) {
+		for id, written := range b.probeTimes(ctx, probe) {
 			was, ok := listed[id]
 			redates = redates || ok && written.Sub(was) >= time.Second
 		}
@@ -80,9 +84,9 @@ func (b *Bucket) probeLockAndTimes(ctx context.Context) error {
 }
 
 // probeTimes returns the times of the newest versions of the probe, by their ids, as a view of the past sees them.
-func (b *Bucket) probeTimes(ctx context.Context) map[string]time.Time {
+func (b *Bucket) probeTimes(ctx context.Context, probe string) map[string]time.Time {
 	_, all, err := b.versionsPage(ctx, "", &s3.ListObjectVersionsInput{Bucket: &b.at.bucket,
-		Prefix: new(b.at.key(lockProbeName)), Delimiter: new("/"), MaxKeys: new(int32(shortPage))})
+		Prefix: new(b.at.key(probe)), Delimiter: new("/"), MaxKeys: new(int32(shortPage))})
 	if err != nil {
 		b.logUnknownTimes(err)
 		return nil

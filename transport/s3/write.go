@@ -74,6 +74,7 @@ func (b *Bucket) sender(ctx context.Context, t *transfer, name string, p *payloa
 		return p.send(func(body io.Reader, md5 *string) error {
 			in := b.newObject(name)
 			in.Body, in.ContentMD5, in.ContentLength, in.IfNoneMatch = body, md5, &p.size, b.condition(exclusive)
+			in.Metadata = p.metadata
 			out, err := c.PutObject(ctx, in, unsigned, t.option)
 			if err == nil {
 				b.confirmSSE(out)

@@ -24,7 +24,8 @@ import (
 type Object struct {
 	Content              string
 	Written, LockedUntil time.Time
-	Frozen               bool // in the storage class GLACIER
+	Frozen               bool   // in the storage class GLACIER
+	Metadata             string // the headers X-Amz-Meta-*, as a query
 }
 
 // Contents is the state of a Memory.
@@ -34,12 +35,15 @@ type Contents struct {
 	Intercept Interceptor
 	// Downloaded counts the bytes in the bodies of all successful answers, also of listings.
 	Downloaded int64
+	// Versions counts the versions of each key, with its delete markers. With IsVersioned, the answers have their ids.
+	Versions    map[string]int
+	IsVersioned bool
 
 	uploads []map[int][]byte // the parts by their numbers
 }
 
 // Memory is a bucket with object lock in this process, for tests that need a clock or storage classes. It has no
-// accounts, earlier versions, continuation tokens or listings of uploads, and of a Fault it knows only the error.
+// accounts, contents of earlier versions or listings of uploads, and of a Fault it knows only the error.
 type Memory struct {
 	endpoint string
 	mu       sync.Mutex
@@ -49,7 +53,7 @@ type Memory struct {
 // StartMemory returns an empty bucket, and sets the AWS_* variables for it. Call it outside a synctest bubble; its
 // clients may be inside.
 func StartMemory(t testing.TB) *Memory {
-	m := &Memory{contents: Contents{Objects: map[string]Object{}, Now: time.Now()}}
+	m := &Memory{contents: Contents{Objects: map[string]Object{}, Versions: map[string]int{}, Now: time.Now()}}
 	server := httptest.NewUnstartedServer(http.HandlerFunc(m.serve))
 	server.Config.ConnState = idle.track
 	go idle.sweep(t.Context())
@@ -94,6 +98,9 @@ func (m *Memory) serve(w http.ResponseWriter, in *http.Request) {
 		if f.Status == 0 {
 			f.Status, f.Code = c.answer(answer, r, body)
 		}
+		if c.IsVersioned && c.Versions[key] > 0 {
+			w.Header().Set("X-Amz-Version-Id", strconv.Itoa(c.Versions[key]))
+		}
 		c.Downloaded += int64(answer.Body.Len())
 	})
 	if f.Status != 0 {
@@ -123,13 +130,16 @@ func (c *Contents) answer(w http.ResponseWriter, r *Request, body []byte) (statu
 		return c.upload(w, r, body)
 	case r.Method == http.MethodDelete: // a lock does not prevent a delete marker
 		delete(c.Objects, r.Key)
+		c.Versions[r.Key]++
 		w.WriteHeader(http.StatusNoContent)
 	case r.Method == http.MethodPut && !r.Query.Has("retention"):
 		if exists && r.Header.Get("If-None-Match") != "" {
 			return http.StatusPreconditionFailed, "PreconditionFailed"
 		}
 		until, _ := time.Parse(time.RFC3339, r.Header.Get("X-Amz-Object-Lock-Retain-Until-Date"))
-		c.Objects[r.Key] = Object{Content: string(body), Written: c.Now, LockedUntil: until}
+		c.Objects[r.Key] = Object{Content: string(body), Written: c.Now, LockedUntil: until,
+			Metadata: metadataIn(r.Header)}
+		c.Versions[r.Key]++
 	case !exists:
 		return http.StatusNotFound, "NoSuchKey"
 	case r.Method == http.MethodPut:
@@ -150,9 +160,17 @@ func (c *Contents) answer(w http.ResponseWriter, r *Request, body []byte) (statu
 		in := &http.Request{Method: r.Method, Header: r.Header}
 		w.Header().Set("Content-Type", "binary/octet-stream")
 		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, md5.Sum([]byte(o.Content))))
+		metadata, _ := url.ParseQuery(o.Metadata)
+		maps.Copy(w.Header(), http.Header(metadata))
 		http.ServeContent(w, in, "", o.Written, strings.NewReader(o.Content))
 	}
 	return 0, ""
+}
+
+func metadataIn(header http.Header) string {
+	metadata := url.Values(header.Clone())
+	maps.DeleteFunc(metadata, func(name string, _ []string) bool { return !strings.HasPrefix(name, "X-Amz-Meta-") })
+	return metadata.Encode()
 }
 
 // upload takes a part, or completes an object, which gets no lock.
@@ -176,7 +194,7 @@ func (c *Contents) upload(w http.ResponseWriter, r *Request, body []byte) (statu
 
 func (c *Contents) list(w io.Writer, query url.Values) {
 	prefix := query.Get("prefix")
-	after := query.Get("start-after")
+	after := cmp.Or(query.Get("continuation-token"), query.Get("start-after"))
 	delimited := query.Has("delimiter")
 	var keys []string
 	for key := range c.Objects {
@@ -196,6 +214,13 @@ func (c *Contents) list(w io.Writer, query url.Values) {
 		keys = keys[:limit]
 	}
 	fmt.Fprintf(w, "<ListBucketResult><IsTruncated>%t</IsTruncated>", isTruncated)
+	if isTruncated && limit > 0 {
+		token := keys[limit-1]
+		if strings.HasSuffix(token, "/") {
+			token += "~" // after the keys with that prefix
+		}
+		fmt.Fprintf(w, "<NextContinuationToken>%s</NextContinuationToken>", html.EscapeString(token))
+	}
 	for _, key := range keys {
 		o, exists := c.Objects[key]
 		if !exists {
