@@ -4,15 +4,12 @@ import (
 	"os"
 	"os/exec"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/incremental/repository"
-	"zodbrepl/internal/testing/testkit"
 )
 
 func TestInitPutsNoOtherKeyInThePlaceOfALostOne(t *testing.T) {
@@ -98,30 +95,6 @@ func TestInitPrunesNoTargetByTheRetentionOfAnother(t *testing.T) {
 	require.Contains(t, h.config("b"), "prune-targets: false")
 	h.init("c", 0, "--target TARGET --target BUCKET&keep-yearly=7 --key copy.key --standby")
 	require.Contains(t, h.config("c"), "prune-targets: true")
-}
-
-func TestARestoreWatchesAnIdleServiceAndContinuesOnlyWhenThatWasKilled(t *testing.T) {
-	testkit.Long(t, "it waits for a master's signs of life")
-	t.Setenv(silenceVariable, patience.String())
-	h := newHosts(t)
-	h.init("a", 0, "--target TARGET --start")
-	const options = "--target TARGET --restore"
-	log := h.stored("/log/")
-
-	out := h.init("c", 3, options)
-	require.Regexp(t, `(?s)watching for up to.*the master a is still backing up`, out)
-	require.Equal(t, log, h.stored("/log/"), "only the sign of life can have shown that")
-	require.NoFileExists(t, "c/Data.fs")
-
-	h.services["a"].stop(t, syscall.SIGKILL)
-	delete(h.services, "a")
-	until(t, "the end of the live backup", func() bool {
-		isLive, err := repository.IsLive("a/repo")
-		return err == nil && !isLive
-	})
-	t.Setenv(silenceVariable, "5s")
-	require.Contains(t, h.init("c", 0, options), "this host is the master")
-	require.True(t, same(t, "a/Data.fs", "c/Data.fs"))
 }
 
 func TestARestoreShowsTheProgressOfRecoverOnlyAtATerminal(t *testing.T) {

@@ -135,7 +135,7 @@ func TestInitSetsUpAMasterAStandbyAndTheirSuccessor(t *testing.T) {
 	for range 2 {
 		h.init("c", 0, "--target BUCKET --key copy.key --restore --start --old-master-off")
 	}
-	require.True(t, same(t, "a/Data.fs", "c/Data.fs"))
+	requireRestored(t, "a/Data.fs", "c/Data.fs")
 	require.Equal(t, blobsIn(t, "a/blobs"), blobsIn(t, "c/blobs"))
 	require.Contains(t, h.config("c"), "keep-within: 90d")
 	require.NoFileExists(t, "c/etc/keys/recovery.key")
@@ -303,14 +303,15 @@ func TestARestoreWorksWithoutBlobsAndKeepsAnotherSite(t *testing.T) {
 	require.Equal(t, other, h.read("b/Data.fs"))
 	require.NoError(t, os.Remove("b/Data.fs"))
 
-	for _, name := range []string{"b", "c"} { // c has a blob-dir, and no blob
-		require.Contains(t, h.init(name, 0, options), "start the server")
-		require.True(t, same(t, "a/Data.fs", name+"/Data.fs"))
+	for _, hosts := range [][2]string{{"a", "b"}, {"b", "c"}} { // c has a blob-dir, and no blob
+		lost, name := hosts[0], hosts[1]
+		require.Contains(t, h.init(name, 0, options), "Start the server")
+		requireRestored(t, lost+"/Data.fs", name+"/Data.fs")
 		h.run(0, "backup --config "+name+"/etc/z.yaml")
 	}
 
 	serverRuns(t, "c/Data.fs")
-	require.NotContains(t, h.init("c", 0, options), "start the server")
+	require.NotContains(t, h.init("c", 0, options), "Start the server")
 }
 
 func TestARestoreTakesTheNewestCopyAlsoOverSFTP(t *testing.T) {
@@ -330,14 +331,14 @@ func TestARestoreTakesTheNewestCopyAlsoOverSFTP(t *testing.T) {
 	const options = "--target BUCKET --target SFTP --key copy.key --restore --old-master-off"
 	h.init("c", 0, options)
 	require.True(t, same(t, "a/Data.fs", "b/Data.fs"))
-	require.True(t, same(t, "a/Data.fs", "c/Data.fs"))
+	requireRestored(t, "a/Data.fs", "c/Data.fs")
 
 	h.blobSite.data, h.blobSite.blobs = "c/Data.fs", "c/blobs"
 	h.upload(3, "third")
 	h.run(0, "backup --data c/Data.fs --blobs c/blobs -r c/repo --node-name c")
 	require.NoError(t, os.Rename("c/Data.fs", "out/Data.fs"))
 	h.init("c", 0, options)
-	require.True(t, same(t, "out/Data.fs", "c/Data.fs"), "only the repository had the last commit")
+	requireRestored(t, "out/Data.fs", "c/Data.fs") // only the repository had the last commit
 }
 
 // dieAt runs init up to its nth crash point, and reports whether it has come that far.
@@ -378,7 +379,7 @@ func TestAGuidedInitThatDiesAnywhereIsFinishedByTheNext(t *testing.T) {
 			const restore = "--target BUCKET --key copy.key --restore --old-master-off"
 			hasDied = h.dieAt(n, "ONC "+restore) || hasDied
 			h.init("c", 0, restore)
-			require.True(t, same(t, "a/Data.fs", "c/Data.fs"))
+			requireRestored(t, "a/Data.fs", "c/Data.fs")
 			require.Contains(t, h.config("c"), "prune-targets: true")
 			require.NotContains(t, h.run(0, "status --config c/etc/z.yaml"), "b/Data.fs")
 			h.run(0, "backup --config c/etc/z.yaml")

@@ -26,10 +26,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/fixtures/fixturetest"
-	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/lowimpact"
 	"zodbrepl/restore/restoretest"
@@ -50,9 +50,7 @@ func TestMain(m *testing.M) {
 	program = reviewed
 	serviceTiming.Tick, serviceTiming.Confirm = 25*time.Millisecond, 100*time.Millisecond
 	serviceTiming.Check = 400 * time.Millisecond
-	if silence, err := time.ParseDuration(os.Getenv(silenceVariable)); err == nil {
-		siterecord.RenewEvery, siterecord.Silence = time.Second, silence
-	}
+	setup.Quiet = 0
 	programs := map[string]func(){"zodbrepl": main, "repozo": main, "zeo": zeoMain, "fakessh": fakeSSH,
 		"peak": peakMain, "cron": cronMain, "grow": func() { os.Exit(runGrow(os.Args, os.Stdout, os.Stderr)) }}
 	if programs[filepath.Base(os.Args[0])] == nil {
@@ -66,9 +64,6 @@ func TestMain(m *testing.M) {
 	setEnvironment(withoutAWS(os.Environ()))
 	testscript.Main(reviewing{m}, programs)
 }
-
-// silenceVariable gives the commands that a test starts a siterecord.Silence, and a sign of life each second.
-const silenceVariable = "TEST_SILENCE"
 
 // withoutAWS keeps a process away from AWS, instance metadata and the user's credentials: without credentials, no
 // request is sent. The variables of s3test take precedence.

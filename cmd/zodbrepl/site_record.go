@@ -44,7 +44,7 @@ func (r recorder) keeper(target site.Address, place backend.Place, log *slog.Log
 		HintLock: r.hint}
 }
 
-// afterShipment renews the record in each target that has everything.
+// afterShipment updates the record in each target that has everything.
 func (r recorder) afterShipment(ctx context.Context, shipped []transport.TargetResult) {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -64,7 +64,7 @@ func (r recorder) afterShipment(ctx context.Context, shipped []transport.TargetR
 // shipFunc is the shipment of a live backup to one target.
 type shipFunc = func(ctx context.Context, known bool) error
 
-// keepLive renews the record in a target until stop is called. The live backup must ship with the returned function.
+// keepLive updates the record in a target until stop is called. The live backup must ship with the returned function.
 func (r recorder) keepLive(ctx context.Context, target site.Address, place backend.Place, ship shipFunc,
 	log *slog.Logger) (_ shipFunc, stop func()) {
 	if !r.isFor(target) {

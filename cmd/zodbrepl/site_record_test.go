@@ -25,12 +25,12 @@ func (s *offsite) ask() siterecord.Report {
 	place, err := transport.Open(s.words["READ"], transport.Options{})
 	require.NoError(s.t, err)
 	defer place.Close()
-	r, err := siterecord.Ask(hostContext(s.t), place, siterecord.AskOptions{})
+	r, err := siterecord.Ask(hostContext(s.t), place)
 	require.NoError(s.t, err)
 	return r
 }
 
-func TestEveryKindOfTargetShowsThePolicyAndALiveBackupThatHasEnded(t *testing.T) {
+func TestEveryKindOfTargetShowsThePolicy(t *testing.T) {
 	kinds := []string{"encrypted directory", "sftp", "encrypted sftp", "encrypted locked bucket"}
 	eachOffsite(t, func(t *testing.T, s *offsite) {
 		if s.bucket != nil {
@@ -50,14 +50,11 @@ func TestEveryKindOfTargetShowsThePolicyAndALiveBackupThatHasEnded(t *testing.T)
 		live := s.start("backup --live")
 		require.Eventually(t, func() bool { return s.ask().Keep.Monthly == 24 }, time.Minute, 10*time.Millisecond)
 		s.stop(live)
-		require.Equal(t, siterecord.Unknown, s.ask().Master)
-		t.Setenv("ZODBREPL_NOW", time.Now().Add(8*time.Minute).Format(time.RFC3339))
-		require.Equal(t, siterecord.Gone, s.ask().Master)
 		s.run(0, "verify -r READ")
 	}, kinds[:testkit.Size(1, len(kinds))]...)
 }
 
-func TestAnIdleMasterWritesOneUnlockedObjectInFiveMinutesAndListsNothing(t *testing.T) {
+func TestAnIdleMasterWritesAndListsNothing(t *testing.T) {
 	s := newMeteredSite(t)
 	s.run(0, "backup")
 	s.run(0, "backup")
@@ -66,7 +63,7 @@ func TestAnIdleMasterWritesOneUnlockedObjectInFiveMinutesAndListsNothing(t *test
 		s.wait(time.Minute)
 		idle = idle.plus(1, s.measure("backup"))
 	}
-	require.Equal(t, [2]float64{0, 2}, [2]float64{idle.lists, idle.writes})
+	require.Equal(t, [2]float64{0, 0}, [2]float64{idle.lists, idle.writes})
 	s.memory.With(func(c *s3test.Contents) {
 		require.Contains(t, c.Objects, "site/zodbrepl.site")
 		require.Zero(t, c.Objects["site/zodbrepl.site"].LockedUntil)
@@ -78,17 +75,6 @@ func (s *meteredSite) awaitRecord() {
 		s.memory.With(func(c *s3test.Contents) { _, ok = c.Objects["site/zodbrepl.site"] })
 		return ok
 	}, time.Minute, 10*time.Millisecond)
-}
-
-func TestAHostWithAFastClockDoesNotTakeAMasterForGone(t *testing.T) {
-	s := newMeteredSite(t)
-	slow := time.Now().Add(-time.Hour)
-	s.wait(slow.Sub(s.now)) // the master and the store agree
-	live := s.start("backup --live")
-	s.awaitRecord()
-	s.stop(live)
-	t.Setenv("ZODBREPL_NOW", "")
-	require.Equal(t, siterecord.Unknown, s.ask().Master)
 }
 
 func TestAPromotedStandbyPrunesTheTargetByTheLongerPolicyOfItsFormerMaster(t *testing.T) {

@@ -17,8 +17,12 @@ import (
 	"zodbrepl/internal/sys/nodename"
 )
 
-// checkEvery is how often a live backup checks whether the record is due, and retries a failure.
-const checkEvery = 20 * time.Second
+const (
+	// checkEvery is how often a live backup checks whether its settings have changed, and retries a failure.
+	checkEvery = 20 * time.Second
+	// compareEvery is how often a master reads the record, which the target may have lost.
+	compareEvery = 5 * time.Minute
+)
 
 // Keeper writes the record of one target on the master. A failure to write it fails no backup.
 type Keeper struct {
@@ -30,15 +34,15 @@ type Keeper struct {
 	HintLock   *sync.Mutex // the same for all targets of a command, because their keepers share a hint
 }
 
-// AfterShipment renews the record if it is due. The target must have everything.
+// AfterShipment brings the record up to date. The target must have everything.
 func (k Keeper) AfterShipment(ctx context.Context) {
 	k.renew(ctx, lastWritten(ctx, k.Repository, k.Name), occasion{isShipped: true})
 }
 
-// Run renews the record for a live backup until ctx ends, also during the hours of a full backup. shipped receives a
-// value after each shipment that has succeeded.
+// Run keeps the record up to date for a live backup until ctx ends. shipped receives a value after each shipment that
+// has succeeded.
 func (k Keeper) Run(ctx context.Context, shipped <-chan struct{}) {
-	tick := time.NewTicker(min(checkEvery, RenewEvery))
+	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
 	var last record
 	for {
@@ -60,27 +64,28 @@ type occasion struct {
 	isShipped bool // the target has just accepted this master's history
 }
 
-// renew writes the record unless the last one is recent and says the same. It returns the one that is the last now.
+// renew compares the record with the settings, unless the last one is recent and has them. It returns the one that is
+// the last now.
 func (k Keeper) renew(ctx context.Context, last record, o occasion) record {
 	now := clock.Now(ctx)
 	policy, err := k.Policy()
-	if err != nil { // an invalid configuration must not make a running master look dead
+	if err != nil { // an invalid configuration changes no policy
 		if last.Format == 0 {
 			return last
 		}
 		policy = Policy{Prunes: last.Prunes, TimeZone: last.TimeZone}
 		policy.Keep, _ = last.Keep.parse()
 	}
-	next := record{Format: format, Seen: now.UTC().Truncate(time.Second), IsLive: o.isLive, settings: policy.stored()}
-	isSame := next.IsLive == last.IsLive && next.TimeZone == last.TimeZone && next.hasSameRetention(last.settings)
-	if isSame && next.Seen.Sub(last.Seen).Abs() < RenewEvery {
+	next := record{Format: format, Seen: now.UTC().Truncate(time.Second), settings: policy.stored()}
+	isSame := !last.IsLive && next.TimeZone == last.TimeZone && next.hasSameRetention(last.settings)
+	if isSame && next.Seen.Sub(last.Seen).Abs() < compareEvery {
 		return last
 	}
 
-	next, isWritten, err := k.write(ctx, next, o)
+	next, isStored, err := k.write(ctx, next, o)
 	switch {
 	case ctx.Err() != nil:
-	case isWritten:
+	case isStored:
 		k.remember(ctx, func(h *hints.Hint) {
 			hints.SetSiteRecord(h, k.Name, next.encode())
 			hints.Warnings(h).IsNewReason(k.topic(), "")
@@ -98,8 +103,8 @@ func (k Keeper) renew(ctx context.Context, last record, o occasion) record {
 
 func (k Keeper) topic() string { return "unrecorded in " + k.Name }
 
-// write completes a record and stores it, if this host is the target's master.
-func (k Keeper) write(ctx context.Context, next record, o occasion) (_ record, isWritten bool, err error) {
+// write completes a record, and stores it if this host is the target's master, and the target has another one.
+func (k Keeper) write(ctx context.Context, next record, o occasion) (_ record, isStored bool, err error) {
 	host, err := nodename.Get(ctx)
 	if err != nil {
 		return next, false, err
@@ -118,12 +123,15 @@ func (k Keeper) write(ctx context.Context, next record, o occasion) (_ record, i
 		return next, false, nil
 	case !o.isShipped && old.master != next.master:
 		return next, false, nil
-	case !o.isLive && old.IsLive && old.master == next.master && next.Seen.Sub(old.Seen).Abs() < Silence:
+	case !o.isLive && old.master == next.master:
 		if isLive, _ := repository.IsLive(k.Repository); isLive { // this command runs beside it
 			return next, false, nil
 		}
 	}
 	next.Inherited = old.inheritedBy(next.master, next.settings)
+	if next.saysTheSame(old) {
+		return next, true, nil
+	}
 	err = backend.WriteFile(ctx, k.Target, fileName, next.encode())
 	return next, err == nil, err
 }
@@ -147,7 +155,7 @@ func (k Keeper) remember(ctx context.Context, change func(*hints.Hint)) {
 	defer k.HintLock.Unlock()
 	h := hints.Read(ctx, k.Repository, hints.PruneHint)
 	change(&h)
-	_ = hints.Write(ctx, k.Repository, hints.PruneHint, h) // without it, the next run writes the record again
+	_ = hints.Write(ctx, k.Repository, hints.PruneHint, h) // without it, the next run reads the record again
 }
 
 func lastWritten(ctx context.Context, repo backend.Dir, name string) record {

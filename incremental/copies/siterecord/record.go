@@ -1,16 +1,17 @@
-// Package siterecord keeps the site's record in a target, zodbrepl.site: the master's retention policy and time zone,
-// and its last sign of life. A [Keeper] writes it on the master, and [Ask] reads it on a host that is being set up.
+// Package siterecord keeps the site's record in a target, zodbrepl.site: the master's retention policy and time zone.
+// A [Keeper] writes it on the master, and [Ask] reads it on a host that is being set up.
 //
 // Promises:
 //
 //   - A new master prunes a target by no shorter policy than its predecessor did, until a person changes its settings.
-//   - A master counts as gone only if its live backup has stopped writing the record. Any doubt is Unknown.
+//   - The record is written only if it is missing, or the master or its settings have changed.
 //   - A target that has lost all its files gets no record before a shipment has refilled it.
 //
 // No decision about the history depends on the record, and no recovery needs it.
 package siterecord
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,20 +28,14 @@ const (
 	format   = 1
 )
 
-// The intervals of the signs of life. All hosts of a site must agree on them, so only tests change them.
-var (
-	// RenewEvery is how often a master rewrites the record. Each time costs two requests, and a version in a bucket.
-	RenewEvery = 5 * time.Minute
-	// Silence is the time without a sign after which a live backup has ended. It leaves room for some retries.
-	Silence = RenewEvery + 2*time.Minute
-)
-
 // record is the content of the file.
 type record struct {
 	Format int `json:"format"`
 	master
-	Seen   time.Time `json:"seen_at"`
-	IsLive bool      `json:"live,omitempty"` // a service renews the record; otherwise each backup or shipment does
+	// Seen is when the record was written. In the master's hint, it is when the target was last found to have it.
+	Seen time.Time `json:"seen_at"`
+	// IsLive is set only by release 1.2, whose init takes a master for gone that no longer renews such a record.
+	IsLive bool `json:"live,omitempty"`
 	settings
 	// Inherited has the rules of earlier masters that retain more than Keep.
 	Inherited rules `json:"inherited_keep,omitempty"`
@@ -81,6 +76,12 @@ func decode(content []byte) (r record, ok bool) {
 		return record{}, false
 	}
 	return r, true
+}
+
+// saysTheSame reports whether two records differ only in their times.
+func (r record) saysTheSame(other record) bool {
+	other.Seen = r.Seen
+	return bytes.Equal(r.encode(), other.encode())
 }
 
 func (r record) encode() []byte {

@@ -2,6 +2,7 @@ package siterecord
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -64,7 +65,7 @@ func TestANewMasterKeepsLongerRulesUntilAPersonChangesThem(t *testing.T) {
 	}
 }
 
-// metered counts the requests to a target. Its files have no times, because those would not be a bubble's.
+// metered counts the requests to a target.
 type metered struct {
 	backend.Place
 	reads, writes atomic.Int64
@@ -122,86 +123,59 @@ func (s *testSite) runLive() (stop func()) {
 	return stop
 }
 
-// ask returns the report, and how long it took on the bubble's clock.
-func (s *testSite) ask() (Report, time.Duration) {
-	began := time.Now()
-	r, err := Ask(s.ctx, struct{ backend.Source }{s.dir}, AskOptions{Watch: true})
+func (s *testSite) ask() Report {
+	r, err := Ask(s.ctx, s.dir)
 	require.NoError(s.t, err)
-	return r, time.Since(began)
+	return r
 }
 
-func TestAnIdleLiveMasterIsAliveUntilItStops(t *testing.T) {
+func TestAMasterWritesItsRecordOnlyAfterAChange(t *testing.T) {
 	inSite(t, func(t *testing.T, s *testSite) {
+		began := time.Now()
 		stop := s.runLive()
 		time.Sleep(time.Hour - time.Second)
-		require.Equal(t, [2]int64{12, 12}, [2]int64{s.target.reads.Load(), s.target.writes.Load()})
+		require.Equal(t, [2]int64{12, 1}, [2]int64{s.target.reads.Load(), s.target.writes.Load()})
+		stop()
+		for range 60 { // cron
+			time.Sleep(time.Minute)
+			s.AfterShipment(s.ctx)
+		}
+		require.Equal(t, [2]int64{24, 1}, [2]int64{s.target.reads.Load(), s.target.writes.Load()})
 
-		r, _ := s.ask()
-		require.Equal(t, Alive, r.Master, r.Reason)
+		r := s.ask()
 		require.Equal(t, s.policy, Policy{r.Keep, r.Prunes, r.TimeZone})
 		require.Equal(t, "db1", r.Host)
+		require.WithinDuration(t, began, r.LastWritten, time.Second)
 
-		stop()
-		r, err := Ask(s.ctx, struct{ backend.Source }{s.dir}, AskOptions{})
-		require.NoError(t, err)
-		require.Equal(t, Unknown, r.Master, "without watching, a recent sign proves nothing")
-		r, waited := s.ask()
-		require.Equal(t, Gone, r.Master, r.Reason)
-		require.Greater(t, waited, RenewEvery)
-		require.LessOrEqual(t, waited, Silence)
-		r, waited = s.ask()
-		require.Equal(t, Gone, r.Master, r.Reason)
-		require.Zero(t, waited)
+		s.policy.Keep.Monthly = 24
+		s.AfterShipment(s.ctx)
+		require.Equal(t, 24, s.ask().Keep.Monthly, "a changed policy does not wait")
+
+		require.NoError(t, os.Remove(s.dir.Path(fileName)))
+		time.Sleep(compareEvery)
+		s.AfterShipment(s.ctx)
+		require.True(t, s.ask().HasPolicy)
 	})
 }
 
-func TestASilentMasterThatMayReturnIsNeverGone(t *testing.T) {
-	for name, write := range map[string]func(*testSite){
-		"cron":        func(s *testSite) { s.AfterShipment(s.ctx) },
-		"release 1.1": func(*testSite) {},
-		"a damaged record": func(s *testSite) {
-			s.runLive()()
-			require.NoError(s.t, os.Truncate(s.dir.Path(fileName), 30))
-		},
-		"a record of an earlier master": func(s *testSite) {
-			s.runLive()()
-			r, _, _ := read(s.ctx, s.dir)
-			r.Host = "db0"
-			require.NoError(s.t, os.WriteFile(s.dir.Path(fileName), r.encode(), 0o600))
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inSite(t, func(t *testing.T, s *testSite) {
-				write(s)
-				time.Sleep(400 * 24 * time.Hour)
-				r, waited := s.ask()
-				require.Equal(t, Unknown, r.Master, r.Reason)
-				require.Zero(t, waited)
-			})
-		})
-	}
-}
-
-func TestCronEachMinuteWritesEveryFifthTimeAndIsAlive(t *testing.T) {
+func TestTheRecordOfALiveBackupOfRelease12IsReadAndReplacedOnce(t *testing.T) {
 	inSite(t, func(t *testing.T, s *testSite) {
-		var cron sync.WaitGroup
-		cron.Go(func() {
-			for range 10 {
-				s.AfterShipment(s.ctx)
-				time.Sleep(time.Minute)
-			}
-		})
-		synctest.Wait()
-		r, _ := s.ask()
-		require.Equal(t, Alive, r.Master, r.Reason)
-		cron.Wait()
-		require.Equal(t, [2]int64{2, 2}, [2]int64{s.target.reads.Load(), s.target.writes.Load()})
+		s.AfterShipment(s.ctx)
+		r, _, _ := read(s.ctx, s.dir)
+		time.Sleep(time.Hour)
+		released := fmt.Sprintf(`{"format":1,"lineage":%q,"epoch":1,"host":"db1","seen_at":%q,"live":true,`+
+			`"keep":{"keep-monthly":"12"},"prunes":true,"time_zone":"Europe/Berlin"}`, r.Lineage,
+			time.Now().UTC().Format(time.RFC3339))
+		require.NoError(t, os.WriteFile(s.dir.Path(fileName), []byte(released), 0o600))
+		found := s.ask()
+		require.Equal(t, s.policy, Policy{found.Keep, found.Prunes, found.TimeZone})
+		require.WithinDuration(t, time.Now(), found.LastWritten, time.Second)
 
-		s.AfterShipment(s.ctx)
-		s.policy.Keep.Monthly = 24
-		s.AfterShipment(s.ctx)
-		r, _ = s.ask()
-		require.Equal(t, 24, r.Keep.Monthly, "a changed policy does not wait")
+		s.runLive()
+		time.Sleep(time.Hour)
+		r, _, _ = read(s.ctx, s.dir)
+		require.False(t, r.IsLive, "its init would take an idle master for gone")
+		require.EqualValues(t, 2, s.target.writes.Load())
 	})
 }
 
@@ -210,7 +184,7 @@ func TestARecordIsNeitherForcedOnATargetNorTakenFromASuccessor(t *testing.T) {
 		stop := s.runLive()
 		r, _, _ := read(s.ctx, s.dir)
 		require.NoError(t, os.Remove(s.dir.Path(fileName)))
-		time.Sleep(Silence)
+		time.Sleep(2 * compareEvery)
 		stop()
 		require.NoFileExists(t, s.dir.Path(fileName), "the target may have been emptied, or be unmounted")
 

@@ -110,6 +110,7 @@ func newReader(t *testing.T, made string) *reader {
 		"Access key ID":     func(*machine.Machine) string { return string(s3test.Owner) },
 		"Secret access key": func(*machine.Machine) string { return s3test.Owner.Secret() },
 		"URL of the store":  func(*machine.Machine) string { return store },
+		"switched off for":  func(*machine.Machine) string { return "yes" },
 		"Paste your copy": func(m *machine.Machine) string {
 			r.key = r.sh(m, "cat "+masterKey)
 			return r.key
@@ -312,7 +313,7 @@ func (r *reader) refusesARehearsal(spare, master, standby *machine.Machine) {
 	r.installSite(spare)
 	steps := r.steps("All hosts are lost")[:2]
 	steps[1].Sees = []string{"exit code 3", "...the master bms1 is still backing up..."}
-	// An idle master would give its next sign of life only after 5 minutes.
+	// The operator says that the master is off, so only its backups can show otherwise.
 	const edit = "/opt/zope/bin/python /srv/upload.py edit; zodbrepl backup --name $(mktemp -u XXXXXX)"
 	r.sh(master, "systemd-run -q -u editor sh -c 'while sleep 3; do "+edit+"; done'")
 	r.bringKey(spare, steps)
@@ -353,12 +354,14 @@ func (r *reader) restart(m *machine.Machine) {
 
 func (r *reader) losesAllHosts(spare, master, standby *machine.Machine) {
 	want := r.sh(master, standbyHashes)
+	size := r.sh(master, "stat -c %s /srv/zeo/Data.fs")
 	r.cut(master)
 	r.cut(standby)
 
 	r.restart(spare)
 	r.bringKey(spare, r.steps("All hosts are lost"))
-	require.Equal(r.t, want, r.sh(spare, hashes))
+	recovered := "head -c " + size + " Data.fs | sha256sum | sed 's/-$/Data.fs/'" // empty transactions follow
+	require.Equal(r.t, want, r.sh(spare, strings.Replace(hashes, "sha256sum Data.fs", recovered, 1)))
 	r.upload(spare, "after the restore")
 	r.until(spare, "zodbrepl status | grep 's3://.*writer.key: is up to date'")
 	r.sh(spare, "test ! -e "+masterKey)

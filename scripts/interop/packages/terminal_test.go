@@ -17,7 +17,7 @@ import (
 // answers has what an operator types, by a part of the question.
 type answers map[string]func(*machine.Machine) string
 
-// longestDialog outlasts the wait of init --restore for a sign of the old master.
+// longestDialog outlasts the first backup and the trial recovery of init.
 const longestDialog = 10 * time.Minute
 
 // atTerminal runs a command of root at a terminal, and answers its questions. Any other question fails the test.

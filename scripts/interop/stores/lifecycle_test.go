@@ -73,14 +73,13 @@ func TestTheLifecycleRuleExpiresNothingThatIsNeeded(t *testing.T) {
 		s.run(standby, "watch", "--once")
 	}
 	s.run(master, "prune", "-r", s.bucket.URL("site"), "--keep-last", "1")
-	s.ahead = day // the sign of life is replaced
 	s.commitBlob()
 	s.run(master, "backup")
 
 	current := s.bucket.List("")
 	expired := strings.Join(s.expire(rule), "\n")
 	require.Contains(t, expired, ".fsz")
-	require.Contains(t, expired, "zodbrepl.site")
+	require.Contains(t, expired, "standby/")
 	require.Equal(t, current, s.bucket.List(""), "no object has vanished or returned")
 
 	s.run(standby, "verify", "-r", s.bucket.URL("site"))

@@ -69,7 +69,7 @@ func (s *setup) planGuided(ctx context.Context) (change configChange, err error)
 			return change, err
 		}
 	}
-	return change, s.restorer.awaitOldMaster(ctx)
+	return change, s.restorer.confirmOldMasterOff(ctx)
 }
 
 // writeGuided writes the directories, the keys and the role, and then the configuration that needs them.
@@ -137,8 +137,7 @@ func (s *setup) finish(ctx context.Context) error {
 		}
 	}
 	if s.restore && slices.ContainsFunc(s.Databases, isStopped) {
-		s.Here = append(s.Here, initStep{Instruction: "Remove the cache files (*.zec) of the ZEO clients, and start " +
-			"the server."})
+		s.Here = append(s.Here, initStep{Instruction: "Start the server."})
 	}
 	return s.keys.giveUpRecoveryKey(ctx, s.keys.typed)
 }

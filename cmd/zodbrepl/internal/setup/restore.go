@@ -3,9 +3,12 @@ package setup
 import (
 	"context"
 	"errors"
+	"fmt"
+	"iter"
 	"os"
 	"os/exec"
 	"strings"
+	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/service"
@@ -16,9 +19,12 @@ import (
 	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/nodename"
+	"zodbrepl/internal/text/plain"
+	"zodbrepl/internal/text/units"
 )
 
 // restorer is --restore: it recovers the databases, and makes this host their master. Without that option, its methods
@@ -45,59 +51,108 @@ func isStopped(db *initDatabase) bool {
 	return !isHeld
 }
 
-// awaitOldMaster refuses unless the master of each database has stopped backing up.
-func (r restorer) awaitOldMaster(ctx context.Context) error {
-	for _, db := range r.Databases {
-		if !r.restore || r.hasTakenOver(ctx, db) {
+// Quiet is how long a target must have been unwritten before its master is deposed. It catches a master that is busy,
+// and no more: one that is idle, or backs up by cron, looks like one that is off. Tests change it.
+var Quiet = 10 * time.Second
+
+// confirmOldMasterOff refuses unless a person says that the old master is off, and no backup arrives from it.
+func (r restorer) confirmOldMasterOff(ctx context.Context) error {
+	var newest siterecord.Report
+	var isDeposing bool
+	for db, target := range r.targetsToTakeOver(ctx) {
+		found := r.survey(ctx, db, target)
+		if !found.HasBackups {
 			continue
 		}
-		for _, target := range db.copies() {
-			found, err := r.lookForMaster(ctx, db, target, !r.isOldMasterOff)
-			if err != nil {
-				return err
-			}
-			if found.HasBackups && found.Site.Master != siterecord.Gone && !r.isOldMasterOff {
-				if err := r.askIfOff(ctx, found.Site); err != nil {
-					return err
-				}
-			}
+		r.say("master", "%s last wrote to %s %s", masterName(found.Site), target.Name, lastWritten(ctx, found.Site))
+		if !isDeposing || found.Site.LastWritten.After(newest.LastWritten) {
+			newest = found.Site
+		}
+		isDeposing = true
+	}
+	if !isDeposing {
+		return nil
+	}
+	if err := r.askIfOff(ctx, newest); err != nil {
+		return err
+	}
+
+	// The master's clock may be ahead.
+	if err := clock.Sleep(ctx, min(Quiet, Quiet-clock.Now(ctx).Sub(newest.LastWritten))); err != nil {
+		return err
+	}
+	for db, target := range r.targetsToTakeOver(ctx) {
+		if err := r.refuseNewBackups(ctx, db, target); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// lookForMaster reads a target again, and refuses if the master is alive, or was active since the survey.
-func (r restorer) lookForMaster(ctx context.Context, db *initDatabase, target site.Address, watch bool) (
-	worker.Contents, error) {
-	before := r.survey(ctx, db, target)
-	tell, end := r.progress("waiting")
-	defer end()
-	now, err := worker.Survey(ctx, db.account(), worker.SurveyTask{Target: r.reach(db, target), Watch: watch}, tell)
-	if err != nil {
-		return now, err
+// targetsToTakeOver yields the targets of the databases whose master is still another host.
+func (r restorer) targetsToTakeOver(ctx context.Context) iter.Seq2[*initDatabase, site.Address] {
+	return func(yield func(*initDatabase, site.Address) bool) {
+		for _, db := range r.Databases {
+			if !r.restore || r.hasTakenOver(ctx, db) {
+				continue
+			}
+			for _, target := range db.copies() {
+				if !yield(db, target) {
+					return
+				}
+			}
+		}
 	}
-	wasActive := now.Head != before.Head || now.Site.LastSign.After(before.Site.LastSign)
-	if wasActive || now.Site.Master == siterecord.Alive {
-		return now, fault.New(fault.Refused, "init: the master %s is still backing up to %s", now.Site.Host,
-			target.Name).Remedy("to replace that master, switch it off, and run init again\n" +
-			"to rehearse a recovery, use drill, or recover into another directory")
-	}
-	return now, nil
 }
 
+// masterName returns the old master for a message. Backups of repozo do not name their host.
+func masterName(master siterecord.Report) string {
+	if master.Host == "" {
+		return "the old master"
+	}
+	return "the master " + plain.Line(master.Host)
+}
+
+func lastWritten(ctx context.Context, master siterecord.Report) string {
+	if master.LastWritten.IsZero() {
+		return "at an unknown time"
+	}
+	age := max(0, clock.Now(ctx).Sub(master.LastWritten))
+	return fmt.Sprintf("at %s, %s ago", fault.Time(master.LastWritten), units.Duration(age))
+}
+
+// refuseNewBackups reads a target again, and refuses if its master has written to it since the survey.
+func (r restorer) refuseNewBackups(ctx context.Context, db *initDatabase, target site.Address) error {
+	before := r.survey(ctx, db, target)
+	now, err := worker.Survey(ctx, db.account(), worker.SurveyTask{Target: r.reach(db, target)})
+	if err != nil {
+		return err
+	}
+	if now.Head == before.Head && now.Site.LastCommit <= before.Site.LastCommit &&
+		!now.Site.LastWritten.After(before.Site.LastWritten) {
+		return nil
+	}
+	return fault.New(fault.Refused, "init: %s is still backing up to %s", masterName(now.Site), target.Name).
+		Remedy("to replace that master, switch it off, and run init again\n" + toRehearse)
+}
+
+const toRehearse = "to rehearse a recovery, use drill, or recover into another directory"
+
 func (r restorer) askIfOff(ctx context.Context, master siterecord.Report) error {
-	refusal := fault.New(fault.Refused, "init: it is not known whether the master %s is off: %s", master.Host,
-		master.Reason).
-		Remedy("make sure that it is off and stays so, then add --old-master-off")
+	if r.isOldMasterOff {
+		return nil
+	}
+	refusal := fault.New(fault.Refused, "init: --restore would depose %s, which last wrote to a target %s",
+		masterName(master), lastWritten(ctx, master)).
+		Remedy("make sure that it is off and stays so, then add --old-master-off\n" + toRehearse)
 	if r.dialog == nil {
 		return refusal
 	}
-	r.say("master", "%s", master.Reason)
 	answer, err := r.dialog.line(ctx, "Is the old master switched off for good? [yes/no]")
 	if err != nil {
 		return err
 	}
-	if r.isOldMasterOff = strings.EqualFold(answer, "yes"); !r.isOldMasterOff {
+	if !strings.EqualFold(answer, "yes") {
 		return refusal
 	}
 	return nil
@@ -123,6 +178,11 @@ func (r restorer) recoverDatabases(ctx context.Context) error {
 		if source.Key != nil {
 			words = append(words, "--key", worker.KeyPath)
 		}
+		begin := worker.CachesTask{Step: worker.BeginCaches, Data: db.Data}
+		if err := worker.Caches(ctx, db.account(), begin); err != nil {
+			return err
+		}
+		crashpoint.At(ctx, "init: before the recovery")
 		r.say("recover", "%s from %s", db.Data, from.Name)
 		out, err := r.runFor(ctx, db, source.Key, words...)
 		if err != nil {
@@ -181,15 +241,10 @@ func (r restorer) makeBlobDirectories(ctx context.Context) error {
 
 // refuseActiveMaster refuses if the old master of any database has been active since the recovery began.
 func (r restorer) refuseActiveMaster(ctx context.Context) error {
-	for _, db := range r.Databases {
-		if !r.restore || r.hasTakenOver(ctx, db) {
-			continue
-		}
-		for _, target := range db.copies() {
-			if _, err := r.lookForMaster(ctx, db, target, false); err != nil {
-				return fault.New(nil, "").Because(err).
-					Keeping("the targets are unchanged; %s is only a copy, so start no server on it", db.Data)
-			}
+	for db, target := range r.targetsToTakeOver(ctx) {
+		if err := r.refuseNewBackups(ctx, db, target); err != nil {
+			return fault.New(nil, "").Because(err).
+				Keeping("the targets are unchanged; %s is only a copy, so start no server on it", db.Data)
 		}
 	}
 	return nil
@@ -206,10 +261,18 @@ func (r restorer) takeOver(ctx context.Context) error {
 	}
 
 	for _, db := range r.Databases {
-		if r.hasTakenOver(ctx, db) && service.Runs(db.Data) {
-			continue
+		if err := r.expireClientCaches(ctx, db); err != nil {
+			return err
 		}
-		if err := r.adopt(ctx, db); err != nil {
+	}
+	for _, db := range r.Databases {
+		if !r.hasTakenOver(ctx, db) || !service.Runs(db.Data) {
+			if err := r.adopt(ctx, db); err != nil {
+				return err
+			}
+		}
+		end := worker.CachesTask{Step: worker.EndCaches, Data: db.Data}
+		if err := worker.Caches(ctx, db.account(), end); err != nil {
 			return err
 		}
 	}

@@ -92,7 +92,7 @@ func (o *options) Flags() []cli.Flag {
 		app.BoolFlag(&o.standby, "standby", "make this new host a standby of the target"),
 		app.BoolFlag(&o.restore, "restore", "recover a lost site, and become its master"),
 		app.BoolFlag(&o.isOldMasterOff, "old-master-off",
-			"with --restore: you have switched the old master off, so do not wait for the target to show that"),
+			"with --restore: you have switched the old master off for good, so do not ask"),
 		app.TextFlag(&o.mail, "mail", "", "mail each problem to `ADDRESS`, and send a test"),
 		app.TextFlag(&o.ping, "ping", "", "report to the dead man's switch at `URL`"),
 		o.KeyFlag(), o.JSONFlag(),

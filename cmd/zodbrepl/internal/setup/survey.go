@@ -49,9 +49,9 @@ func (s *surveyor) survey(ctx context.Context, db *initDatabase, target site.Add
 	}
 	task := worker.SurveyTask{Target: s.reach(db, target)}
 	var found survey
-	found.Contents, found.err = worker.Survey(ctx, db.account(), task, nil)
+	found.Contents, found.err = worker.Survey(ctx, db.account(), task)
 	if found.err != nil && s.mayReadAsRoot && db.owner.IsImpersonated() {
-		contents, err := worker.Survey(ctx, worker.Account{}, task, nil)
+		contents, err := worker.Survey(ctx, worker.Account{}, task)
 		if err == nil || errors.Is(err, worker.ErrKey) {
 			found = survey{contents, err}
 		}

@@ -25,6 +25,7 @@ type request struct {
 	Survey *SurveyTask `json:",omitempty"`
 	Newest *newestTask `json:",omitempty"`
 	Trial  *TrialTask  `json:",omitempty"`
+	Caches *CachesTask `json:",omitempty"`
 	Alerts *AlertsTask `json:",omitempty"`
 }
 
@@ -154,11 +155,13 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer) error {
 func (r request) do(ctx context.Context, tell func(Event)) (any, error) {
 	switch {
 	case r.Survey != nil:
-		return r.Survey.do(ctx, tell)
+		return r.Survey.do(ctx)
 	case r.Newest != nil:
 		return r.Newest.do(ctx)
 	case r.Trial != nil:
 		return r.Trial.do(ctx, tell)
+	case r.Caches != nil:
+		return nil, r.Caches.do(ctx)
 	case r.Alerts != nil:
 		return nil, r.Alerts.do(ctx)
 	}

@@ -11,13 +11,16 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/transport"
 	"zodbrepl/transport/s3/accesskey"
 )
@@ -52,10 +55,7 @@ func (t Target) open(o transport.Options) (backend.Place, error) {
 }
 
 // SurveyTask asks what a target has.
-type SurveyTask struct {
-	Target Target
-	Watch  bool // wait until it is known whether the master still backs up
-}
+type SurveyTask struct{ Target Target }
 
 // Contents is what a target has.
 type Contents struct {
@@ -66,12 +66,12 @@ type Contents struct {
 }
 
 // Survey reads a target, and changes nothing there. A missing directory is empty.
-func Survey(ctx context.Context, a Account, t SurveyTask, tell func(Event)) (Contents, error) {
+func Survey(ctx context.Context, a Account, t SurveyTask) (Contents, error) {
 	t.Target = t.Target.handed()
-	return call[Contents](ctx, a, t.Target.Key, request{Survey: &t}, tell)
+	return call[Contents](ctx, a, t.Target.Key, request{Survey: &t}, nil)
 }
 
-func (t *SurveyTask) do(ctx context.Context, tell func(Event)) (c Contents, err error) {
+func (t *SurveyTask) do(ctx context.Context) (c Contents, err error) {
 	if dir := site.Parse(t.Target.Address).Dir; dir != "" && isMissing(dir) {
 		return c, nil
 	}
@@ -101,11 +101,12 @@ func (t *SurveyTask) do(ctx context.Context, tell func(Event)) (c Contents, err 
 			c.Standbys = append(c.Standbys, s.Node)
 		}
 	}
-	waiting := func(r siterecord.Report, atMost time.Duration) {
-		tell(Event{Note: "the master " + r.Host + " was last active at " + fault.Time(r.LastSign) +
-			"; watching for up to " + atMost.Round(time.Second).String() + " whether it still is"})
+	c.Site, err = siterecord.Ask(ctx, place)
+	for _, chain := range found.Stored { // repozo writes no log
+		if n := len(chain.Increments); n > 0 && c.Head == (history.Ref{}) {
+			c.Site.LastWritten = chain.Increments[n-1].Stamp.Time()
+		}
 	}
-	c.Site, err = siterecord.Ask(ctx, place, siterecord.AskOptions{Watch: t.Watch, Waiting: waiting})
 	return c, err
 }
 
@@ -180,6 +181,46 @@ func (t *TrialTask) do(ctx context.Context, tell func(Event)) (m repository.Dril
 		return m, err
 	}
 	return result.Moments[0], nil
+}
+
+// CachesTask asks for a step of a clientcache.Pending.
+type CachesTask struct {
+	Step  CachesStep
+	Data  string
+	Count int // of the empty transactions
+}
+
+// CachesStep names a method of clientcache.Pending.
+type CachesStep int
+
+// The steps, in their order.
+const (
+	BeginCaches CachesStep = iota
+	ExpireCaches
+	EndCaches
+)
+
+// Caches takes the step. The error is fault.Busy if a server runs on the Data.fs.
+func Caches(ctx context.Context, a Account, t CachesTask) error {
+	_, err := call[any](ctx, a, nil, request{Caches: &t}, nil)
+	return err
+}
+
+func (t *CachesTask) do(ctx context.Context) (err error) {
+	switch pending := clientcache.Pending(t.Data); t.Step {
+	case BeginCaches:
+		if err = durable.MustBeMounted(t.Data); err == nil {
+			err = pending.Begin(ctx)
+		}
+	case ExpireCaches:
+		err = pending.Expire(ctx, t.Count)
+	case EndCaches:
+		err = pending.End()
+	}
+	if _, isLocked := errors.AsType[*filestorage.LockedError](err); isLocked {
+		return fault.New(fault.Busy, "a server is running on %s", t.Data).Because(err).Remedy("stop that server")
+	}
+	return err
 }
 
 // AlertsTask asks for a test of a command for notifications, and of a dead man's switch. Either may be "".
