@@ -226,6 +226,7 @@ func (o *watchOptions) replayOptions() (w standby.WatchOptions, err error) {
 	w = standby.WatchOptions{Once: o.once, Interval: o.interval, Hint: o.DB.From.Local(),
 		Blobs:           standby.BlobOptions{Directory: o.Blobs, None: o.noBlobs, Grace: o.blobGrace},
 		RefuseIfAddress: o.refuseIfAddress, AcceptHandover: o.acceptHandover, Exec: o.exec, Version: version}
+	w.Repository = o.DB.AsMaster()
 	if !o.LimitRate.Given {
 		w.Blobs.Store = w.Hint
 	}

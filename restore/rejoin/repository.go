@@ -6,6 +6,7 @@ import (
 	"io/fs"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -46,7 +47,7 @@ func SetAsideStale(ctx context.Context, o Options, own backend.Dir) (res OwnRepo
 		return res, nil
 	}
 
-	dir, err := setAside(ctx, own)
+	dir, err := setAside(ctx, o.Data, own)
 	if err != nil {
 		return res, fault.New(nil, "the stale history in %s cannot be set aside", own).Because(err).
 			Keeping("this host is a standby, and no backup is lost").Remedy("correct that, and run rejoin again")
@@ -55,11 +56,13 @@ func SetAsideStale(ctx context.Context, o Options, own backend.Dir) (res OwnRepo
 	return res, nil
 }
 
-func setAside(ctx context.Context, own backend.Dir) (string, error) {
+func setAside(ctx context.Context, data string, own backend.Dir) (string, error) {
 	lock, err := repository.Lock(ctx, own)
 	if err != nil {
 		return "", err
 	}
 	defer lock.Close()
+
+	auditstate.Used{Data: data}.ForgetRepository(ctx, own) // first: no later call finds an empty repository stale
 	return repository.SetAside(ctx, own)
 }

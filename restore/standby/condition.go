@@ -77,6 +77,11 @@ func (w *watcher) report(ctx context.Context, st node.State) {
 		return
 	}
 	acceptance, unfit := s.accepting(ctx)
+	if acceptance != "" {
+		if unfit = w.own.refusal(ctx, w.Repository, st, w.Now()); unfit != nil {
+			acceptance = ""
+		}
+	}
 	a, now := node.StandbyStatusOf(st, acceptance), w.Now()
 	records := auditstate.OfStandby(w.Data)
 	a.Complete = records.Read(ctx, auditstate.Present).Since

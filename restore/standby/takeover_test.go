@@ -169,3 +169,21 @@ func TestAnOfferIsTakenOrWithdrawn(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandbyWhoseRepositoryWouldRefuseItsBackupAcceptsNoHandover(t *testing.T) {
+	restoretest.Simulate(t, func(t *testing.T) {
+		p, own := restoretest.Following(t), restoretest.Following(t).Repo // of another database
+		p.Start(func(o *standby.WatchOptions) { o.AcceptHandover, o.Repository = true, own })
+		var a repository.StandbyStatus
+		require.Eventually(t, func() bool {
+			a, _ = repository.ReadStandbyStatus(t.Context(), p.Shipped, p.State().Node)
+			return a.Acceptance != "" || a.Message != ""
+		}, restoretest.WaitLimit, restoretest.WaitTick)
+		require.Empty(t, a.Acceptance)
+		require.Contains(t, a.Message, "could not back up as the master")
+
+		_, err := repository.SetAside(t.Context(), own)
+		require.NoError(t, err)
+		acceptanceOf(p)
+	})
+}

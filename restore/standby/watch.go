@@ -42,6 +42,9 @@ type WatchOptions struct {
 	// unless "", to start ZEO.
 	AcceptHandover bool
 	Exec           string
+	// Repository is the one that the node will back up into as the master; "": it is not known. No handover is accepted
+	// while it would refuse that.
+	Repository backend.Dir
 	// QueueSize is PromoteOptions.QueueSize, for a promotion that died and that the watch finishes.
 	QueueSize int
 	Blobs     BlobOptions
@@ -183,7 +186,8 @@ type watcher struct {
 	told     time.Time                // when that was; zero: not yet
 	twin     bool                     // another host with the same name writes it, too
 	found    node.Condition           // in the state file at the start
-	problems fault.Tracker            // that were logged
+	own      ownRepository
+	problems fault.Tracker // that were logged
 }
 
 func (w *watcher) newFollower() *follower {
