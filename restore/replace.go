@@ -56,10 +56,11 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 	defer closer.Close()
 
 	var loss continuity.Loss
-	if epoch, isSigned := continuity.SignedEpoch(old, r.zeros); isSigned && r.follows(ctx, old, result, index) {
+	signed, wasSigned := continuity.ReadSignature(old, r.zeros, r.lastRollback())
+	if wasSigned && r.follows(ctx, old, result, index) {
 		_, last := endOfFile(old)
-		both := continuity.Recoveries{Earlier: old, Last: last, Epoch: epoch, Later: result, Chain: r.res.Chain,
-			Catalog: r.catalog, Zeros: r.zeros}
+		both := continuity.Recoveries{Earlier: old, Last: last, Signed: signed, Later: result, Chain: r.res.Chain,
+			Rollback: r.lastRollback(), Catalog: r.catalog, Zeros: r.zeros}
 		if loss, err = both.FindLoss(ctx); err == nil && loss.Reason == "" {
 			return replacement{isSuperseded: true}, nil
 		}
@@ -74,12 +75,14 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 		return none, ctx.Err()
 	case err != nil:
 		return none, r.uncompared(ctx, err)
+	case len(s.tids) == 0 && loss.IsUndone: // as on a standby, undone work outlasts its chain
+		return replacement{doubt: loss.Reason}, nil
 	case len(s.tids) == 0:
 		return replacement{doubt: s.doubt}, nil
 	}
 
 	// This happens once only if the result is signed. Otherwise each pack would leave one more file.
-	_, isSigned := continuity.SignedEpoch(result, r.zeros)
+	_, isSigned := continuity.ReadSignature(result, r.zeros, r.lastRollback())
 	switch {
 	case loss.Reason != "" && !loss.IsCertain && isSigned:
 		return replacement{doubt: loss.Reason}, nil

@@ -17,6 +17,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
 	"zodbrepl/restore/node"
@@ -107,7 +108,7 @@ func (s *blobSite) signWithoutEpoch() {
 	defer closer.Close()
 	ext, err := f.Committed(s.T.Context(), filestorage.MagicSize)
 	require.NoError(s.T, err)
-	signed := time.Now().Truncate(time.Second).Add(continuity.Signature(ext.End, ext.Last, nil))
+	signed := time.Now().Truncate(time.Second).Add(continuity.Signature(ext.End, ext.Last, nil, history.Name{}))
 	require.NoError(s.T, os.Chtimes(s.out, signed, signed))
 }
 
@@ -310,4 +311,35 @@ func TestPacksDoNotHideARollbackByRecoverFromTheNextBackup(t *testing.T) {
 			s.backup()
 		})
 	}
+}
+
+func TestASpareKeepsWhatARollbackHasUndoneWhenItsChainsHaveExpired(t *testing.T) {
+	s := newSpare(t)
+	for _, kept := range []string{s.out + ".replaced", s.out + ".2.replaced"} {
+		before := s.Bytes()
+		s.commitToSpare()
+		undone := restoretest.Read(t, s.out)
+		s.rollBack(before)
+		s.backup(restoretest.Replaced)
+
+		for range 2 {
+			s.packedDay()
+			s.packedDay()
+			s.requireCurrent()
+		}
+		restoretest.RequireSame(t, undone, restoretest.Read(t, kept))
+	}
+	require.NoFileExists(t, s.out+".3.replaced")
+}
+
+func TestASpareKeepsWhatARollbackHasUndoneBeforeAPack(t *testing.T) {
+	s := newSpare(t)
+	before := s.Bytes()
+	s.commitToSpare()
+	undone := restoretest.Read(t, s.out)
+	s.rollBack(before)
+	s.backup(restoretest.Replaced)
+	s.packedDayWithChains()
+	s.requireCurrent()
+	restoretest.RequireSame(t, undone, restoretest.Read(t, s.out+".replaced"))
 }

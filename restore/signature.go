@@ -8,6 +8,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/history"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -17,10 +18,18 @@ func (r *recovery) sign(path string, ext filestorage.Extent) {
 	if r.inherited() != nil {
 		return
 	}
-	if err := setFraction(path, continuity.Signature(ext.End, ext.Last, r.zeros)); err != nil {
+	if err := setFraction(path, continuity.Signature(ext.End, ext.Last, r.zeros, r.lastRollback())); err != nil {
 		r.Log.Info("cannot set the modification time by which a later recovery recognises this one", "data", r.Output,
 			"err", err)
 	}
+}
+
+// lastRollback returns the newest rollback that led to the chain of the result, or the zero name.
+func (r *recovery) lastRollback() history.Name {
+	if full := r.chain[0].Entry; full != nil {
+		return full.Data.LastRollback()
+	}
+	return history.Name{}
 }
 
 // setFraction sets the modification time of a file back to the last time with that fraction of a second.

@@ -67,7 +67,7 @@ type provenance struct {
 	isOfEpoch   bool // the newest epoch is open; it is the first, or Data.fs has one of its commits
 }
 
-func (p *past) readProvenance(ctx context.Context, data string) (of provenance, err error) {
+func (p *past) readProvenance(ctx context.Context, data string, full history.Record) (of provenance, err error) {
 	f, closer, err := filestorage.Open(data)
 	if err != nil {
 		return of, err
@@ -75,7 +75,7 @@ func (p *past) readProvenance(ctx context.Context, data string) (of provenance, 
 	defer closer.Close()
 
 	of.isUnused = auditstate.Used{Data: data}.IsNewHost(ctx, true)
-	_, isSigned := continuity.SignedEpoch(f, p.zeros)
+	_, isSigned := continuity.ReadSignature(f, p.zeros, full.Data.LastRollback())
 	of.isRecovered = of.isUnused && isSigned
 	if newest := p.sight.Epochs[len(p.sight.Epochs)-1]; newest.Kind.Closes() {
 		return of, nil // the master that this promotion has replaced has the commits of the closed epoch

@@ -14,9 +14,9 @@
 //   - It keeps the root, and each object to which a kept one refers.
 //   - It keeps the file that it has read as Data.fs.old, unless pack-keep-old is off.
 //
-// Without Data.fs.old, a rollback passes for a pack if each object of the lost transactions was written again or is
-// gone. The same commits and pack without the rollback give the same bytes. So where the log shows that the history
-// went on without a commit, no pack explains it: see [Recoveries.FindLoss], and history.LeftBehind for a known epoch.
+// Without Data.fs.old, a rollback passes for a pack if each object of the lost transactions was written again before
+// that pack, or is gone. The same commits and pack without the rollback give the same bytes. So whoever gives up a
+// commit also asks history.Absence.Explain, and a recovery into the master's Data.fs leaves a mark: [MarkRecovered].
 //
 // # Targets
 //

@@ -14,26 +14,26 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// Two files cannot show whether a pack has removed a commit, or the history went on without it before the pack: once
-// its objects are written again, the packed file has the same bytes. Only the log can show that.
-
 // Loss is the evidence of a log that the history went on without a commit. The zero Loss is none.
 type Loss struct {
 	Reason string // a sentence without a period
-	// IsCertain is false if the commit may also be one of the promoted host, which a pack has removed.
+	// IsCertain is false if a pack may also have removed the commit: it may be one of the promoted host, or older than
+	// the point of a rollback.
 	IsCertain bool
+	IsUndone  bool // by a recorded rollback, if at all
 }
 
 // Recoveries are two results of recover, of which a pack would explain the difference.
 type Recoveries struct {
 	Earlier *filestorage.File
 	Last    filestorage.TID // of Earlier
-	Epoch   int             // with which Earlier is signed
+	Signed  Signed          // of Earlier
 
-	Later   *filestorage.File
-	Chain   repository.Stamp // of Later
-	Catalog *catalog.Catalog // that Later was recovered from
-	Zeros   history.Zeros    // that led to the head of its log
+	Later    *filestorage.File
+	Chain    repository.Stamp // of Later
+	Rollback history.Name     // the newest that led to that chain
+	Catalog  *catalog.Catalog // that Later was recovered from
+	Zeros    history.Zeros    // that led to the head of its log
 }
 
 // FindLoss returns the evidence that the last commit of the earlier recovery is not in the past of the later one. The
@@ -45,21 +45,33 @@ func (r Recoveries) FindLoss(ctx context.Context) (Loss, error) {
 	}
 
 	logged, err := r.seekInLog(ctx)
-	if logged == Present || err != nil {
+	if err != nil {
 		return Loss{}, err
+	}
+	// The commit came from the master's backups, which record each rollback and refuse every other loss.
+	absence := history.Absence{TID: r.Last, IsRolledBack: r.Signed.Rollback != r.Rollback, Pack: history.SeenPack}
+	if logged == Missing {
+		absence.Pack, absence.IsRolledBack = history.NoPack, false
+	}
+	if logged != Present {
+		absence.Zeros = r.Zeros
+		if absence.Epoch, err = r.lastEpoch(ctx); err != nil {
+			return Loss{}, err
+		}
 	}
 
-	promoted, err := r.leftBehindBy(ctx)
-	switch {
-	case err != nil:
-		return Loss{}, err
-	case promoted != nil:
+	when := fault.Time(r.Last.Time())
+	switch cause, promoted := absence.Explain(); cause {
+	case history.Packed:
+		return Loss{}, nil
+	case history.LeftByPromotion:
 		return r.lossBy(promoted, logged), nil
-	case logged == Missing:
-		const reason = "the master went on without transaction %s (%s) before any pack could remove it"
-		return Loss{Reason: fmt.Sprintf(reason, r.Last, fault.Time(r.Last.Time())), IsCertain: true}, nil
+	case history.Undone:
+		return Loss{Reason: fmt.Sprintf("a rollback of the master may have undone transaction %s (%s)", r.Last,
+			when), IsUndone: true}, nil
 	}
-	return Loss{}, nil
+	const reason = "the master went on without transaction %s (%s) before any pack could remove it"
+	return Loss{Reason: fmt.Sprintf(reason, r.Last, when), IsCertain: true}, nil
 }
 
 // seekInLog looks for the last commit in the oldest chain that reaches it. That shows a master which went back without
@@ -110,18 +122,18 @@ func (r Recoveries) seekInFull(ctx context.Context, full repository.Increment) (
 	return Missing, err
 }
 
-// leftBehindBy returns the first promotion that did not have the last commit, or nil. Release 1.1 signed each recovery
-// as one of the first epoch. So a promotion does not count if both files have a commit after its boundary.
-func (r Recoveries) leftBehindBy(ctx context.Context) (*history.Entry, error) {
-	for epoch := r.Epoch; ; {
-		promoted := history.LeftBehind(r.Zeros, epoch, r.Last)
-		if promoted == nil || r.Epoch > firstEpoch {
-			return promoted, nil
+// lastEpoch returns an epoch whose history had the last commit. Release 1.1 signed each recovery as one of the first
+// epoch. So a promotion is passed if both files have a commit after its boundary.
+func (r Recoveries) lastEpoch(ctx context.Context) (int, error) {
+	for epoch := r.Signed.Epoch; ; {
+		_, promoted := history.Absence{TID: r.Last, Epoch: epoch, Zeros: r.Zeros}.Explain()
+		if promoted == nil || r.Signed.Epoch > firstEpoch {
+			return epoch, nil
 		}
 
 		isPassed, err := shareAfter(ctx, r.Earlier, r.Later, promoted.Promotion.Boundary.LastTID)
 		if !isPassed {
-			return promoted, err
+			return epoch, err
 		}
 		epoch = promoted.Epoch
 	}
@@ -130,7 +142,7 @@ func (r Recoveries) leftBehindBy(ctx context.Context) (*history.Entry, error) {
 func (r Recoveries) lossBy(promoted *history.Entry, logged Presence) Loss {
 	promotion := fmt.Sprintf("%s was promoted at %s", promoted.Host, fault.Time(promoted.Created))
 	fork := promoted.Promotion.Boundary.LastTID
-	if r.Epoch > firstEpoch || logged == Missing || r.Last.Time().Before(promoted.Created) {
+	if r.Signed.Epoch > firstEpoch || logged == Missing || r.Last.Time().Before(promoted.Created) {
 		return Loss{Reason: fmt.Sprintf("%s without the transactions after %s", promotion, fork), IsCertain: true}
 	}
 	return Loss{Reason: fmt.Sprintf("%s, and the transactions after %s may be those of the former master", promotion,

@@ -44,7 +44,7 @@ const (
 // Explain returns why the commit is missing, and the entry of the promotion that has left it behind, if one has. A
 // pack explains it only if one has happened since, and no rollback or promotion.
 func (a Absence) Explain() (Cause, *Entry) {
-	switch promoted := LeftBehind(a.Zeros, a.Epoch, a.TID); {
+	switch promoted := a.leftBehindBy(); {
 	case promoted != nil:
 		return LeftByPromotion, promoted
 	case a.IsRolledBack:
@@ -55,4 +55,15 @@ func (a Absence) Explain() (Cause, *Entry) {
 		return ProbablyPacked, nil
 	}
 	return Unexplained, nil
+}
+
+// leftBehindBy returns the first promotion whose host did not have the commit, or nil. It needs only the entries that
+// begin the epochs: every log has those, and retention never removes them.
+func (a Absence) leftBehindBy() *Entry {
+	for _, e := range a.Zeros {
+		if e.Kind == Promoted && e.Epoch > a.Epoch && e.Promotion.Boundary.LastTID < a.TID {
+			return e
+		}
+	}
+	return nil
 }

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding/extent"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
@@ -332,18 +331,4 @@ func (l *Log) Listing(ctx context.Context) (Listing, error) {
 	}
 	listing.Pruned = joined(listing.Pruned)
 	return listing, err
-}
-
-// LeftBehind returns the first promotion whose host did not have a transaction, or nil if there is none. The
-// transaction was part of the history in that epoch, and zeros led to the present.
-//
-// No pack explains the absence of such a transaction. The answer needs only the entries that begin the epochs: every
-// log has those, and retention never removes them.
-func LeftBehind(zeros Zeros, epoch int, tid filestorage.TID) *Entry {
-	for _, e := range zeros {
-		if e.Kind == Promoted && e.Epoch > epoch && e.Promotion.Boundary.LastTID < tid {
-			return e
-		}
-	}
-	return nil
 }

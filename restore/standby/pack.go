@@ -8,10 +8,17 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/continuity"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
+
+// absenceIn returns what the log shows of the last applied commit, in case a full backup does not have it.
+func absenceIn(full repository.Increment, zeros history.Zeros, at node.Applied) history.Absence {
+	return history.Absence{TID: at.LastTID, Epoch: at.Entry.Epoch, Zeros: zeros,
+		IsRolledBack: at.Position > 0 && full.Entry.Data.HasRollbackAfter(at.Entry.Name)}
+}
 
 // keeps refuses a full that would make the standby give up transactions, unless a pack explains that it lacks them.
 // The full is staged, index is its own.
@@ -30,10 +37,15 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 	c.IsAccepted = true
 	c.Tried = ^continuity.ProbeChain // only its own file shows what the standby has
 	v, err := c.Decide(ctx)
-	switch err = cmp.Or(err, c.Damage); {
-	case err != nil, c.HasEnd:
+	if err = cmp.Or(err, c.Damage); err != nil || c.HasEnd {
 		return err
-	case v.Relation == continuity.Packed:
+	}
+
+	absence := absenceIn(seg.inc, seg.Zeros, s.state.current.Applied)
+	if v.Relation == continuity.Packed { // the commit came from the master's backups or journals, which keep it
+		absence.Pack = history.SeenPack
+	}
+	if cause, _ := absence.Explain(); cause == history.Packed {
 		return s.warnOfLoss(ctx, seg, index)
 	}
 	return unusable(fault.New(fault.Diverged, "the full backup %s does not have transaction %s (%s), which this "+

@@ -38,9 +38,8 @@ func zerosOf(ctx context.Context, from *source, state *stateFile, full repositor
 	}
 
 	// The judge compares numbers. They do not cover the commits of a journal, or a fork point that the log no longer
-	// has. And keeps would accept the full backup if a pack has followed the promotion.
-	at := state.current.Applied
-	if promoted := history.LeftBehind(zeros, at.Entry.Epoch, at.LastTID); promoted != nil {
+	// has.
+	if _, promoted := absenceIn(full, zeros, state.current.Applied).Explain(); promoted != nil {
 		how := fmt.Sprintf("it has transactions after %s, which %s did not have when it was promoted",
 			promoted.Promotion.Boundary.LastTID, promoted.Host)
 		return nil, state.diverged(how)

@@ -26,8 +26,8 @@ type Undone struct {
 
 // meetsRollback reports whether the master has recorded a rollback between the applied entry and a full backup.
 func (f *stateFile) meetsRollback(full repository.Increment) bool {
-	at := f.current.Applied
-	return at.Position > 0 && full.Entry.Data.HasRollbackAfter(at.Entry.Name)
+	cause, _ := absenceIn(full, nil, f.current.Applied).Explain()
+	return cause == history.Undone
 }
 
 // undoing has the steps of a follower that meets a rollback.
