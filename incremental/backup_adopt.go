@@ -129,7 +129,8 @@ func (t *tidying) adoptFrom(ctx context.Context, c repository.Chain, first int) 
 		}
 		e.Data = d
 		if e.Kind == history.Full {
-			if err := t.markRollback(ctx, e, t.last, t.Replaced || t.dir.Hint.Rollback == d.File); err != nil {
+			isRollback := t.Replaced || t.dir.Hint.Rollback == d.File
+			if err := markRollback(ctx, t.run, e, t.last, isRollback); err != nil {
 				return err
 			}
 		}

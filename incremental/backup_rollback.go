@@ -5,19 +5,20 @@ import (
 
 	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/internal/locked"
 	"zodbrepl/incremental/repository"
 )
 
 // isRollback reports whether a full backup records a person's word that Data.fs takes the place of the backed-up
 // state. The standbys then give up what it does not have.
-func (r *run) isRollback(p plan) bool {
+func (p plan) isRollback(o BackupOptions) bool {
 	isContinued := p.noDelta == "" && (p.likeness == continuity.Intact || p.likeness == continuity.Presumed)
-	return r.Replaced && (r.Rollback || !isContinued)
+	return o.Replaced && (o.Rollback || !isContinued)
 }
 
 // markRollback gives the entry of a full backup the name of the newest rollback: its own, or the one that the chain
 // of last has. last may be nil.
-func (r *run) markRollback(ctx context.Context, e *history.Entry, last *repository.Increment, isRollback bool) error {
+func markRollback(ctx context.Context, r *run, e *history.Entry, last *repository.Increment, isRollback bool) error {
 	if e.Previous == nil || e.Name == (history.Name{Epoch: 1, Number: 1}) { // there is no earlier state
 		return nil
 	}
@@ -39,9 +40,9 @@ func (r *run) markRollback(ctx context.Context, e *history.Entry, last *reposito
 }
 
 // rememberRollback lets the run that adopts the stored file of a rollback mark it, also one without Replaced.
-func (r *run) rememberRollback(ctx context.Context, e *history.Entry) {
+func rememberRollback(ctx context.Context, dir *locked.Dir, e *history.Entry) {
 	if e.Data.LastRollback() == e.Name {
-		r.dir.Hint.Rollback = e.Data.File
-		r.dir.Remember(ctx)
+		dir.Hint.Rollback = e.Data.File
+		dir.Remember(ctx)
 	}
 }

@@ -2,9 +2,9 @@ package history
 
 import "strings"
 
-// A rollback is a full backup of a Data.fs that a person has put in place of the backed-up one. Each standby must learn
-// of it, also one whose repository no longer has that entry, and the format has no member for it. So the reason of that
-// full backup and of every later one ends with these words, and the name of the entry.
+// A rollback is a full backup of a Data.fs that a person has put in place of the backed-up one. Each standby must
+// learn of it, also one whose repository no longer has that entry, and the format has no member for it. So the reason
+// of that full backup and of every later one ends with these words, and the name of the entry.
 const rollbackMark = "; last rollback: "
 
 // MarkRollback records in the reason of a full backup the newest rollback that led to it: the backup itself, or an

@@ -80,7 +80,7 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File) error {
 		if newest == 0 {
 			continue
 		}
-		c.rolledBack = s.awaitedRollback(ctx, *c)
+		c.rolledBack = awaitedRollback(ctx, s.Copies[0], *c)
 		if !c.rolledBack.IsZero() {
 			continue
 		}

@@ -13,9 +13,10 @@ import (
 const rollbackLimit = 2 * time.Hour
 
 // awaitedRollback returns when the master has recorded a rollback that a standby has yet to follow, or the zero time.
-// Until then that standby has transactions that Data.fs does not, which is a lag and no divergence.
-func (s *Status) awaitedRollback(ctx context.Context, standby Copy) time.Time {
-	own, applied := s.Copies[0], standby.newest.Entry.Name
+// Until then that standby has transactions that Data.fs does not, which is a lag and no divergence. own is the
+// master's repository.
+func awaitedRollback(ctx context.Context, own, standby Copy) time.Time {
+	applied := standby.newest.Entry.Name
 	if !standby.Standby || standby.Problem != "" || standby.LastTID == 0 || own.place == nil || own.Problem != "" ||
 		own.newest.Entry.Compare(applied) <= 0 {
 		return time.Time{}

@@ -76,7 +76,7 @@ func TestAStandbyOfAMasterThatWasPutBackRejoins(t *testing.T) {
 	require.NoError(t, os.Truncate(p.G.Path(), ends[len(ends)-3]))
 	p.G, err = fixtures.Open(p.G.Path(), fixtures.Options{NoSync: true, Now: p.Now})
 	require.NoError(t, err)
-	p.BackupUnrecorded()
+	restoretest.BackupUnrecorded(p)
 	p.Ship()
 	_, err = p.Watch()
 	require.ErrorIs(t, err, fault.Diverged)

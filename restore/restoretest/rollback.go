@@ -11,7 +11,7 @@ import (
 )
 
 // PutBack replaces the master's Data.fs by another content, and starts its server again.
-func (p *Pair) PutBack(content []byte) {
+func PutBack(p *Pair, content []byte) {
 	path := p.G.Path()
 	require.NoError(p.T, p.G.Close())
 	require.NoError(p.T, os.Remove(path))
@@ -22,7 +22,7 @@ func (p *Pair) PutBack(content []byte) {
 }
 
 // BackupUnrecorded makes a full backup of whatever Data.fs is, whose entry records no rollback, as those of 1.x.
-func (p *Pair) BackupUnrecorded() incremental.BackupResult {
+func BackupUnrecorded(p *Pair) incremental.BackupResult {
 	res := p.Backup(Replaced)
 	path := p.Repo.Path(res.Entry.Path())
 	stored, err := os.ReadFile(path)

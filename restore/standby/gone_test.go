@@ -137,7 +137,7 @@ func TestAMasterThatHasLostItsDataFsTakesNothingFromAStandby(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, p.G.Pack(p.G.LastTID()))
 		}
-		p.BackupUnrecorded()
+		restoretest.BackupUnrecorded(p)
 		p.Ship()
 
 		for range 2 {

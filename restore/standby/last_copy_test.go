@@ -83,7 +83,7 @@ func TestAFullDoesNotReplaceACommitThatDamageHides(t *testing.T) {
 		own := p.StandbyBytes()
 		require.NoError(t, p.G.Close())
 		require.NoError(t, os.WriteFile(p.G.Path(), old, 0o644))
-		p.BackupUnrecorded()
+		restoretest.BackupUnrecorded(p)
 		p.Ship()
 		p.Until("it has read the full backup", func(st node.State) bool {
 			return st.Applied.Whole || st.Condition.Name != node.ConditionCurrent

@@ -174,7 +174,7 @@ func TestAFullReplacesOnlyWhatAPackHasRemoved(t *testing.T) {
 			d := &deeds{Pair: restoretest.NewPair(t)}
 			lost := c.do(d)
 			before := d.StandbyBytes()
-			res := d.BackupUnrecorded()
+			res := restoretest.BackupUnrecorded(d.Pair)
 			require.Equal(t, "full", res.Action)
 			d.Ship()
 			_, err := d.Watch()

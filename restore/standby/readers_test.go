@@ -89,7 +89,7 @@ func TestReadersSeeWhatIsAppliedAndEndBeforeTheLockIsFree(t *testing.T) {
 		p.Step(1)
 		see(2, "what is to be undone")
 		require.Zero(t, r.undone.Load())
-		p.PutBack(good)
+		restoretest.PutBack(p, good)
 		p.Step(1, restoretest.Replaced)
 		see(3, "a rollback")
 		require.EqualValues(t, 1, r.undone.Load())

@@ -14,8 +14,8 @@ import (
 	"zodbrepl/restore/surplus"
 )
 
-// A recorded rollback is a decision for the whole site. The standby builds its full backup as any other, and saves what
-// that does not have before it swaps the files. So Data.fs is whole at all times, and no state is ever half rejoined.
+// A recorded rollback is a decision for the whole site. The standby builds its full backup as any other, and saves
+// the undone transactions before it swaps the files. So Data.fs is always whole, and no state is ever half rejoined.
 
 // Undone describes the saved transactions of a rollback, while Data.fs still has them.
 type Undone struct {
@@ -146,7 +146,7 @@ func (s undoing) logRollback(full repository.Increment, saved *node.Rejoined) {
 		"increment", full.File, "saved", saved.Saved, "next", surplus.RemovalStep(saved.Saved).String())
 }
 
-// noteRollback lets a promotion remember the newest rollback that led to the head of a log, before it applies that log.
+// noteRollback lets a promotion remember the newest rollback that led to the head of a log.
 func (f *stateFile) noteRollback(ctx context.Context, log *history.Log, head history.Ref) {
 	if !f.promoting || f.current.Applied.Position == 0 {
 		return

@@ -51,7 +51,7 @@ func (u *badUpgrade) follow() {
 }
 
 func (u *badUpgrade) rollBack() repository.Boundary {
-	u.PutBack(u.good)
+	restoretest.PutBack(u.Pair, u.good)
 	return u.Step(0, restoretest.Replaced, u.BackingUpBlobs).Boundary
 }
 
@@ -78,7 +78,8 @@ func (u *badUpgrade) requireSaved(count int) {
 		for t, err := range f.Transactions(f.First()) {
 			require.NoError(u.t, err)
 			if t.TID == u.undone {
-				require.FileExists(u.t, filepath.Join(file+diff.BlobsExt, filestorage.Bushy.Path(undoneBlob, u.undone)))
+				blob := filestorage.Bushy.Path(undoneBlob, u.undone)
+				require.FileExists(u.t, filepath.Join(file+diff.BlobsExt, blob))
 				require.Contains(u.t, string(restoretest.Read(u.t, file+diff.ListingExt)), u.undone.String())
 				return
 			}
@@ -113,7 +114,7 @@ var rollbacks = map[string]struct {
 		bad := restoretest.Read(u.t, u.G.Path())
 		u.rollBack()
 		u.StepBlobs(78)
-		u.PutBack(bad)
+		restoretest.PutBack(u.Pair, bad)
 		u.Step(0, restoretest.Replaced, u.BackingUpBlobs)
 	}},
 }
@@ -205,7 +206,7 @@ func TestEmptyTransactionsAreNoWorkToSave(t *testing.T) {
 	u := newBadUpgrade(t)
 	u.good = restoretest.Read(t, u.G.Path())
 	require.NoError(t, clientcache.Expire(t.Context(), u.G.Path(), clientcache.Options{From: u.G.Size(), Count: 3}))
-	u.PutBack(restoretest.Read(t, u.G.Path()))
+	restoretest.PutBack(u.Pair, restoretest.Read(t, u.G.Path()))
 	u.Step(0, u.BackingUpBlobs)
 	u.follow()
 
@@ -216,7 +217,7 @@ func TestEmptyTransactionsAreNoWorkToSave(t *testing.T) {
 
 func TestARollbackThatIsKilledBeforeItsEntryIsRecordedByAnyBackup(t *testing.T) {
 	u := newBadUpgrade(t)
-	u.PutBack(u.good)
+	restoretest.PutBack(u.Pair, u.good)
 	o := incremental.BackupOptions{Data: u.G.Path(), Repository: u.Repo, Now: u.Now, Replaced: true}
 	u.BackingUpBlobs(&o)
 	require.Panics(t, func() {
@@ -235,7 +236,7 @@ func TestARollbackThatIsKilledBeforeItsEntryIsRecordedByAnyBackup(t *testing.T) 
 func TestAPromotionFindsARollbackThatOnlyAnotherCopyHas(t *testing.T) {
 	for _, isDamaged := range []bool{false, true} {
 		u := newBadUpgrade(t)
-		u.PutBack(u.good)
+		restoretest.PutBack(u.Pair, u.good)
 		full := u.Backup(restoretest.Replaced, u.BackingUpBlobs)
 		u.Grow(1)
 		u.Backup(u.BackingUpBlobs)

@@ -24,8 +24,8 @@ const (
 	Whole               // as after a pack of one of them
 )
 
-// CompareWith sets Common and MaybePacked from the file that is to replace Data.fs, and returns the part to save. It
-// reads the transaction headers of both. No pack explains a missing transaction here, and damage hides what follows it.
+// CompareWith sets Common and MaybePacked from the file that is to replace Data.fs, and returns the part to save.
+// It reads the transaction headers of both. No pack explains a missing transaction, and damage hides the later ones.
 func (s *Surplus) CompareWith(ctx context.Context, other *filestorage.File) (Part, error) {
 	next, stop := iter.Pull2(Transactions(ctx, other, filestorage.MagicSize))
 	defer stop()

@@ -152,8 +152,8 @@ func (s *Storage) Show(ctx context.Context, data, blobs string, index *filestora
 }
 
 // Undo announces that the file of the next Show is a rollback, which may end after the last transaction that clients
-// know and still not have it. They connect again, and getInvalidations makes those drop their caches that had an undone
-// transaction. It must not be called at the same time as Show.
+// know and still not have it. They connect again, and getInvalidations makes those drop their caches that had an
+// undone transaction. It must not be called at the same time as Show.
 func (s *Storage) Undo() { s.isUndone = true }
 
 // Extend shows what was appended to the Data.fs, up to the commit boundary to. It must not be called at the same time

@@ -26,6 +26,7 @@ var (
 // removeOtherFiles are the sources whose messages remove a computed path outside hints/, standby/ and findings/.
 var removeOtherFiles = []string{
 	"filestorage/fsck.go", "filestorage/server_rescue.go", "filestorage/salvage/salvage.go", // beside Data.fs
+	"restore/surplus/surplus.go",              // saved transactions
 	"incremental/backend/lock.go",             // a lock
 	"incremental/repository/journals_left.go", // in a scratch copy
 	"cmd/zodbrepl/status_notes.go",            // recovery.key
