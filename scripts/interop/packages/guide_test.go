@@ -270,14 +270,21 @@ func (r *reader) getsAFileBack(master *machine.Machine) {
 	r.requireWell()
 }
 
+// hashesUpToNow is hashes for the bytes that Data.fs has now. After a recovery, empty transactions follow them.
+func (r *reader) hashesUpToNow(m *machine.Machine) string {
+	size := r.sh(m, "stat -c %s /srv/zeo/Data.fs")
+	beginning := "head -c " + size + " Data.fs | sha256sum | sed 's/-$/Data.fs/'"
+	return strings.Replace(hashes, "sha256sum Data.fs", beginning, 1)
+}
+
 func (r *reader) recoversTheSite(master, standby *machine.Machine) {
 	r.chooseNow()
-	want := r.sh(master, hashes)
+	want, recovered := r.sh(master, hashes), r.hashesUpToNow(master)
 	r.undoneTID = r.upload(master, undone)
 	r.requireSame(standby, master)
 
 	r.follow(r.steps("Recover the whole site")...)
-	require.Equal(r.t, want, r.sh(master, hashes))
+	require.Equal(r.t, want, r.sh(master, recovered))
 	r.requireSame(standby, master)
 	require.Empty(r.t, r.sh(master, "find /srv/zeo -name '*.replaced*'"), "the guide removes nothing there")
 	r.sh(standby, "rm -r /srv/zeo/Data.fs.diverged-*")
@@ -286,10 +293,10 @@ func (r *reader) recoversTheSite(master, standby *machine.Machine) {
 
 // losesTheDisk follows the variant of that section for a lost Data.fs.
 func (r *reader) losesTheDisk(master, standby *machine.Machine) {
-	want := r.sh(master, hashes)
+	want, recovered := r.sh(master, hashes), r.hashesUpToNow(master)
 	r.sh(master, "systemctl stop zeo; cd /srv/zeo; rm -r Data.fs* blobs")
 	r.sh(master, "zodbrepl recover --at latest --in-place; systemctl start zeo")
-	require.Equal(r.t, want, r.sh(master, hashes))
+	require.Equal(r.t, want, r.sh(master, recovered))
 	r.replicates(master, standby, "on a new disk")
 }
 
@@ -354,14 +361,13 @@ func (r *reader) restart(m *machine.Machine) {
 
 func (r *reader) losesAllHosts(spare, master, standby *machine.Machine) {
 	want := r.sh(master, standbyHashes)
-	size := r.sh(master, "stat -c %s /srv/zeo/Data.fs")
+	recovered := r.hashesUpToNow(master)
 	r.cut(master)
 	r.cut(standby)
 
 	r.restart(spare)
 	r.bringKey(spare, r.steps("All hosts are lost"))
-	recovered := "head -c " + size + " Data.fs | sha256sum | sed 's/-$/Data.fs/'" // empty transactions follow
-	require.Equal(r.t, want, r.sh(spare, strings.Replace(hashes, "sha256sum Data.fs", recovered, 1)))
+	require.Equal(r.t, want, r.sh(spare, recovered))
 	r.upload(spare, "after the restore")
 	r.until(spare, "zodbrepl status | grep 's3://.*writer.key: is up to date'")
 	r.sh(spare, "test ! -e "+masterKey)

@@ -40,7 +40,7 @@ func makeRollback(s *site) {
 	recovery.kill()
 	s.configure("")
 
-	require.Equal(s.t, good.SHA256, s.files("bms1").SHA256)
+	require.Equal(s.t, good.SHA256, hash(s.read("bms1/Data.fs")[:good.Size])) // empty transactions may follow
 	require.Len(s.t, s.glob("share/log/00001-*"), 3)
 	require.True(s.t, s.contains(rollbackRecord(s), `"exact_at"`))
 }
