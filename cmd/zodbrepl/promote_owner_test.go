@@ -22,12 +22,17 @@ func TestRootPromotesAsTheOwnerWhereItMayNotRead(t *testing.T) {
 	success(t, "watch", "--once", "--from", repo, "-f", data)
 	a.grow("one", false)
 	success(t, "backup", "-f", master, "-r", repo)
+	second := a.path("one/second") // another copy, which is ahead
+	require.NoError(t, exec.Command("cp", "-a", repo, second).Run())
+	a.grow("one", false)
+	success(t, "backup", "-f", master, "-r", second)
+	t.Setenv("ZODBREPL_TARGETS", second)
 	require.NoError(t, os.Chmod(repo, 0o700))
 	require.NoError(t, exec.Command("chmod", "-R", "a+rwX", a.path("two")).Run()) // root's own disk
 
 	out, _ := exec.Command("setpriv", "--bounding-set="+caps, "--inh-caps="+caps, a.binary, "promote", "-f", data,
 		"--exec", "echo started by $(id -u); false").CombinedOutput()
 	require.Contains(t, string(out), "started by 0")
-	require.Contains(t, string(out), "1 increment applied just now")
+	require.Contains(t, string(out), "2 increments applied just now")
 	restoretest.RequireExpired(t, restoretest.Read(t, master), restoretest.Read(t, data))
 }

@@ -217,6 +217,12 @@ func (o *recoverOptions) recoverAt(ctx context.Context, at moment.Value, r resto
 	defer o.ReadOnce("")()
 	o.HasOneAttempt = o.stdout || o.unverified || o.SkipMissingBlobs && !o.BlobLink
 	err = copysearch.WithValue(ctx, &o.Common, at, out, func(source backend.Place, at catalog.Moment) (err error) {
+		if o.inPlace && !o.discard && branch.Is(source) {
+			return fault.New(fault.Refused, "%s is not part of the history of %s", at, o.output).
+				Keeping("nothing was changed").
+				Remedy("to read that state, recover it to another file: give -o FILE instead of --in-place\n" +
+					"to put it in place of this Data.fs, with all its later transactions, add --discard")
+		}
 		if accept != nil {
 			if err := accept(ctx, source); err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog/branch"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
@@ -55,14 +56,16 @@ func StaleJournal(ctx context.Context, src backend.Source, promoted *history.Ent
 		if err != nil || !IsEpochReplaced(of.Epoch, promoted) || of.Next().Compare(promoted.Previous.Name) < 0 {
 			continue
 		}
-		if strings.HasSuffix(f.Name(), durable.QuarantineSuffix) { // a backup has found such transactions in it
-			return path.Join(journal.Dir, f.Name()), nil
-		}
-		last, err := repository.LastInJournal(ctx, src, of)
+		last, err := branch.LastInJournal(ctx, src, f.Name())
 		if err != nil {
 			return "", err
 		}
-		if last > promoted.Promotion.Boundary.LastTID {
+
+		isLater := last > promoted.Promotion.Boundary.LastTID
+		switch isRenamed := strings.HasSuffix(f.Name(), durable.QuarantineSuffix); {
+		case isRenamed && (isLater || last == 0): // a damaged one may have any
+			return path.Join(journal.Dir, f.Name()), nil
+		case isLater:
 			return journal.Name(of), nil
 		}
 	}

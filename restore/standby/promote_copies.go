@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -47,8 +48,8 @@ type surveyedCopy struct {
 // survey reads the logs of the other copies, all at once. It returns those that have the history of this node, the
 // shortest log first, and records the others as unknown.
 func (p *promotion) survey(ctx context.Context) (found []surveyedCopy) {
-	limit := min(p.DrainLimit, answerLimit)
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	limit := min(p.DrainLimit, answerLimit) // for each answer
+	ctx, cancel := context.WithTimeout(ctx, max(limit, p.timeLeft()/2))
 	defer cancel()
 
 	st := p.s.state.current
@@ -78,15 +79,16 @@ func surveyCopy(ctx context.Context, c Copy, st node.State, limit time.Duration)
 		return s
 	}
 
+	src := catalog.ShortLog(backend.Answering(c.Place, backend.Limits{Read: limit}), catalog.EndsOf(st.Line()))
 	var sight history.Sight
-	s.verdict, sight = Look(ctx, backend.Answering(c.Place, backend.Limits{}), st)
+	s.verdict, sight = Look(ctx, src, st)
 	head, rule := sight.Line().At, s.verdict.Rule
 	isOtherHistory := rule == history.Foreign || rule == history.TwoHistories ||
 		rule == history.Parted && head.Epoch <= st.Epoch()
 	switch {
 	case c.IsOwn && (errors.Is(sight.Err, fault.Absent) || sight.Known && len(sight.Epochs) == 0 || isOtherHistory):
 	case sight.Err != nil && ctx.Err() != nil:
-		s.Err = fault.New(fault.Unreachable, "timed out after %s", limit)
+		s.Err = errors.New("its log could not be read within --drain-limit")
 	case sight.Err != nil:
 		s.Err = sight.Err
 	case len(sight.Epochs) == 0:

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/node"
@@ -322,6 +323,19 @@ func TestAnotherCopyIsExaminedUntilItHasThePromotion(t *testing.T) {
 
 	p.stepSecond() // the old master still runs
 	require.NotNil(t, examine())
+}
+
+func TestAJournalThatWasSetAsideBeforeThePromotionIsNoFinding(t *testing.T) {
+	p := withSecondTarget(t)
+	p.journalSecond()
+	name := p.second.Path(journal.Name(p.Newest().Entry.Name))
+	require.NoError(t, os.Rename(name, name+".quarantine")) // as after a pack that has removed its last transaction
+	p.Step(1)
+	p.shipSecond()
+
+	_, err := p.Promote(p.options)
+	require.NoError(t, err)
+	require.False(t, isAbandoned(t, p.Pair))
 }
 
 func TestADryRunEndsWhereThePromotionOfADivergedStandbyEnds(t *testing.T) {

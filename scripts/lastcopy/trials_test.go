@@ -97,7 +97,7 @@ func (s *site) abandon(deliver func()) commit {
 	left := s.store("a", 2)
 	deliver()
 	require.NoError(s.t, os.Rename(s.path("share"), s.path("away")))
-	s.run(promote)
+	s.run(promote + " --outage-limit 1s")
 	require.NoError(s.t, os.Rename(s.path("away"), s.path("share")))
 	s.commit("b")
 	s.run(backupB + " --full")

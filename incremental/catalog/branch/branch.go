@@ -128,15 +128,34 @@ type storedJournal struct {
 func journalsAside(ctx context.Context, src backend.Source) (aside []storedJournal, _ error) {
 	files, err := dirlimit.ListIfAny(ctx, src, journal.Dir)
 	for _, f := range files {
-		name := f.Name()
-		if stem, isMark := journal.CutAside(name); isMark {
-			name = durable.QuarantineName(stem, 1) // see package segments
-		}
-		stem, number := durable.CutQuarantine(name)
-		if of, err := history.ParseName(stem); err == nil && number > 0 {
-			aside = append(aside, storedJournal{of: of, stored: journal.Dir + "/" + name, number: number})
+		if j, ok := parseAside(f.Name()); ok {
+			aside = append(aside, j)
 		}
 	}
 	slices.SortStableFunc(aside, func(a, b storedJournal) int { return cmp.Compare(a.number, b.number) })
 	return aside, err
+}
+
+// parseAside returns the journal that a file in the directory of journals is, or marks, if that was set aside.
+func parseAside(file string) (j storedJournal, ok bool) {
+	if stem, isMark := journal.CutAside(file); isMark {
+		file = durable.QuarantineName(stem, 1) // see package segments
+	}
+	stem, number := durable.CutQuarantine(file)
+	of, err := history.ParseName(stem)
+	return storedJournal{of: of, stored: journal.Dir + "/" + file, number: number}, err == nil && number > 0
+}
+
+// LastInJournal returns the last transaction that can be read of the journal which a file in the directory of journals
+// is or marks, also if it was set aside; 0 if there is none.
+func LastInJournal(ctx context.Context, src backend.Source, file string) (filestorage.TID, error) {
+	if j, ok := parseAside(file); ok {
+		v := &view{Source: src, head: j.of, stored: map[string]string{journal.Name(j.of): j.stored}}
+		return repository.LastInJournal(ctx, v, j.of)
+	}
+	of, err := history.ParseName(file)
+	if err != nil {
+		return 0, nil
+	}
+	return repository.LastInJournal(ctx, src, of)
 }

@@ -154,7 +154,8 @@ func promoteApart(t *testing.T, repository string, standbys ...string) {
 	t.Helper()
 	require.NoError(t, os.Rename(repository, repository+".away"))
 	for i, data := range standbys {
-		require.Contains(t, good(t, "promote", "--data", data), "no repository has the promotion yet")
+		require.Contains(t, good(t, "promote", "--data", data, "--outage-limit", "1s"),
+			"no repository has the promotion yet")
 		commit(t, data, 2+i)
 	}
 	require.NoError(t, os.Rename(repository+".away", repository))
