@@ -239,7 +239,7 @@ func (r *recovery) file(ctx context.Context) (err error) {
 	if err := r.write(ctx); err != nil {
 		return err
 	}
-	if err := r.unmarkRollback(); err != nil {
+	if err := rollbackMarkOf(r).clear(r.res.Size); err != nil {
 		return err
 	}
 	return r.moveReplaced(ctx)
@@ -347,7 +347,7 @@ func (r *recovery) build(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := r.markRollback(ext); err != nil {
+	if err := rollbackMarkOf(r).set(ext); err != nil {
 		return r.unwritable(err)
 	}
 	crashpoint.At(ctx, "built")

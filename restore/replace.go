@@ -56,11 +56,11 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 	defer closer.Close()
 
 	var loss continuity.Loss
-	signed, wasSigned := continuity.ReadSignature(old, r.zeros, r.lastRollback())
+	signed, wasSigned := continuity.ReadSignature(old, r.zeros, lastRollback(r.chain))
 	if wasSigned && r.follows(ctx, old, result, index) {
 		_, last := endOfFile(old)
 		both := continuity.Recoveries{Earlier: old, Last: last, Signed: signed, Later: result, Chain: r.res.Chain,
-			Rollback: r.lastRollback(), Catalog: r.catalog, Zeros: r.zeros}
+			Rollback: lastRollback(r.chain), Catalog: r.catalog, Zeros: r.zeros}
 		if loss, err = both.FindLoss(ctx); err == nil && loss.Reason == "" {
 			return replacement{isSuperseded: true}, nil
 		}
@@ -82,7 +82,7 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 	}
 
 	// This happens once only if the result is signed. Otherwise each pack would leave one more file.
-	_, isSigned := continuity.ReadSignature(result, r.zeros, r.lastRollback())
+	_, isSigned := continuity.ReadSignature(result, r.zeros, lastRollback(r.chain))
 	switch {
 	case loss.Reason != "" && !loss.IsCertain && isSigned:
 		return replacement{doubt: loss.Reason}, nil

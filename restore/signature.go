@@ -9,6 +9,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -18,15 +19,15 @@ func (r *recovery) sign(path string, ext filestorage.Extent) {
 	if r.inherited() != nil {
 		return
 	}
-	if err := setFraction(path, continuity.Signature(ext.End, ext.Last, r.zeros, r.lastRollback())); err != nil {
+	if err := setFraction(path, continuity.Signature(ext.End, ext.Last, r.zeros, lastRollback(r.chain))); err != nil {
 		r.Log.Info("cannot set the modification time by which a later recovery recognises this one", "data", r.Output,
 			"err", err)
 	}
 }
 
-// lastRollback returns the newest rollback that led to the chain of the result, or the zero name.
-func (r *recovery) lastRollback() history.Name {
-	if full := r.chain[0].Entry; full != nil {
+// lastRollback returns the newest rollback that led to a chain, or the zero name.
+func lastRollback(chain []repository.Increment) history.Name {
+	if full := chain[0].Entry; full != nil {
 		return full.Data.LastRollback()
 	}
 	return history.Name{}

@@ -13,8 +13,8 @@ import (
 
 // A recovery signs its result in the modification time: the fraction of the second is derived from the size, the last
 // tid, the newest promotion and the newest rollback. Any later write sets another time, so a signed file has no commit
-// but those that came from a backup, and that were part of the history after those events. A server that only opens the
-// file leaves the signature. A lost signature costs no data: the file is then treated like any other Data.fs.
+// but those that came from a backup, and that were part of the history after those events. A server that only opens
+// the file leaves the signature. A lost signature costs no data: the file is then treated like any other Data.fs.
 
 // firstEpoch is the epoch of a signature without a promotion.
 const firstEpoch = 1

@@ -42,8 +42,8 @@ type WatchOptions struct {
 	// unless "", to start ZEO.
 	AcceptHandover bool
 	Exec           string
-	// Repository is the one that the node will back up into as the master; "": it is not known. No handover is accepted
-	// while it would refuse that.
+	// Repository is the one that the node will back up into as the master; "": it is not known. No handover is
+	// accepted while it would refuse that.
 	Repository backend.Dir
 	// QueueSize is PromoteOptions.QueueSize, for a promotion that died and that the watch finishes.
 	QueueSize int
