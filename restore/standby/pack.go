@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -31,31 +32,41 @@ func (s *follower) keeps(ctx context.Context, seg segment, index *filestorage.In
 		return err
 	}
 	defer closer.Close()
-	c := continuity.Case{File: full, Index: index, Earlier: s.local.file, End: s.state.current.Applied.Boundary,
-		Repository: s.src}
+	isPacked, err := s.local.compareWithFull(ctx, s.src, seg, full, index)
+	if isPacked {
+		return s.warnOfLoss(ctx, seg, index)
+	}
+	return err
+}
+
+// compareWithFull is the decision of keeps. It reports whether a pack has removed the last transaction of Data.fs.
+func (d *dataFile) compareWithFull(ctx context.Context, src backend.Source, seg segment, full *filestorage.File,
+	index *filestorage.Index) (isPacked bool, _ error) {
+	c := continuity.Case{File: full, Index: index, Earlier: d.file, End: d.state.current.Applied.Boundary,
+		Repository: src}
 	c.Bytes = continuity.Unlike
 	c.IsAccepted = true
 	c.Tried = ^continuity.ProbeChain // only its own file shows what the standby has
 	v, err := c.Decide(ctx)
 	if err = cmp.Or(err, c.Damage); err != nil || c.HasEnd {
-		return err
+		return false, err
 	}
 
-	absence := absenceIn(seg.inc, seg.Zeros, s.state.current.Applied)
+	absence := absenceIn(seg.inc, seg.Zeros, d.state.current.Applied)
 	if v.Relation == continuity.Packed { // the commit came from the master's backups or journals, which keep it
 		absence.Pack = history.SeenPack
 	}
 	if cause, _ := absence.Explain(); cause == history.Packed {
-		return s.warnOfLoss(ctx, seg, index)
+		return true, nil
 	}
-	return unusable(fault.New(fault.Diverged, "the full backup %s does not have transaction %s (%s), which this "+
-		"standby has, and no pack explains that: the master was rolled back, or has another Data.fs",
+	return false, unusable(fault.New(fault.Diverged, "the full backup %s does not have transaction %s (%s), which "+
+		"this standby has, and no pack explains that: the master was rolled back, or has another Data.fs",
 		seg.inc.File, v.Lost, node.TimeText(v.Lost)).
 		Remedy("if that was on purpose, rejoin, which moves the transactions that only this standby has to a "+
 			"separate file and lists them: %s\n"+
 			"if it was a mistake, and you can put the master's correct Data.fs back, do so and back it up\n"+
 			"if it was a mistake, and the master's Data.fs is lost, make this host the master: %s",
-			s.local.rejoin(s.src), fault.Run("promote", "--data", s.data)))
+			d.rejoin(src), fault.Run("promote", "--data", d.path)))
 }
 
 // warnOfLoss warns of a pack that has removed more than half of the objects. That may be right. A mistake can still be

@@ -330,8 +330,7 @@ func (s openDrain) drainEarlierJournal(ctx context.Context, head history.Ref) er
 	case err != nil || at.Whole || inc.Start >= at.Position || inc.After(at.Boundary.Boundary) == 0:
 		return err
 	case s.state.isDry:
-		s.state.current.Applied.Boundary.Boundary = history.Boundary{Position: inc.End, LastTID: inc.LastJournalTID()}
-		return nil
+		return rehearsal(s).journalTo(inc, inc.End)
 	}
 	return s.applyAgain(ctx, inc)
 }

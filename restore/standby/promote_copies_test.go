@@ -373,6 +373,30 @@ func TestADryRunEndsWhereThePromotionOfADivergedStandbyEnds(t *testing.T) {
 			full := p.Step(1, restoretest.Replaced)
 			p.ChangeEntry(full.Boundary, func(e *history.Entry) { e.Data.Reason = "requested" })
 		},
+		"the same after a pack": func(p *restoretest.Pair) {
+			goBack(p)
+			p.Grow(2)
+			p.PackMaster()
+			full := p.Step(1, restoretest.Replaced)
+			p.ChangeEntry(full.Boundary, func(e *history.Entry) { e.Data.Reason = "requested" })
+		},
+		"the same while the standby lags": func(p *restoretest.Pair) {
+			old, err := os.ReadFile(p.G.Path())
+			require.NoError(p.T, err)
+			p.Step(3)
+			putBack(p, old)
+			full := p.Step(1, restoretest.Replaced)
+			p.ChangeEntry(full.Boundary, func(e *history.Entry) { e.Data.Reason = "requested" })
+		},
+		"a pack has removed the last transaction of a pending delta": func(p *restoretest.Pair) {
+			for range 2 {
+				_, err := p.G.Commit("", "empty")
+				require.NoError(p.T, err)
+				p.Step(0)
+				p.PackMaster()
+				p.Step(1)
+			}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := restoretest.Following(t)
@@ -390,9 +414,13 @@ func goBack(p *restoretest.Pair) {
 	p.Step(3)
 	_, err = p.Watch()
 	require.NoError(p.T, err)
+	putBack(p, old)
+}
 
+func putBack(p *restoretest.Pair, old []byte) {
 	require.NoError(p.T, p.G.Close())
 	require.NoError(p.T, os.WriteFile(p.G.Path(), old, 0o644))
+	var err error
 	p.G, err = fixtures.Open(p.G.Path(), fixtures.Options{NoSync: true, Now: p.Now})
 	require.NoError(p.T, err)
 }

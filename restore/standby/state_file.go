@@ -17,6 +17,8 @@ type stateFile struct {
 
 	current node.State // a change in place becomes durable with the next write
 	renewed bool       // the node id in current is not written yet
+	// unwritten are the bytes that a dry run would have written to Data.fs, since its last full backup.
+	unwritten []unwritten
 
 	rollback history.Name // the newest one that a promotion has seen in any copy
 }
