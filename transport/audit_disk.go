@@ -46,16 +46,56 @@ func (s *shipment) noteWentBack(ctx context.Context, head history.Ref) {
 	}
 
 	isKnown, err := of.Exchange(ctx, left, head)
-	if !isKnown {
-		s.audit.noteLostEnd(ctx, head, left)
-	} else if err == nil {
-		s.Log.Info("a disk that was away is back", "target", s.where, "entry", head.Name)
+	rememberEnd := func() {
 		remember(ctx, s.Repository, s.Log, hints.TargetPrefix+hashOf(TargetName(s.where)), s.hint)
+	}
+	switch {
+	case !isKnown && !s.isUnseenDisk(ctx, head):
+		s.audit.noteLostEnd(ctx, head, left)
+	case err != nil:
+	case isKnown:
+		s.Log.Info("a disk that was away is back", "target", s.where, "entry", head.Name)
+		rememberEnd()
 		err = of.Returned(ctx, head)
+	default:
+		s.Log.Info("the target is a disk that this host has not seen", "target", s.where, "entry", head.Name)
+		err = of.MeetDisk(ctx)
+		rememberEnd()
 	}
 	if err != nil && ctx.Err() == nil {
 		s.Log.Warn("cannot record for the audit that the target may be another disk", "target", s.where, "err", err)
 	}
+}
+
+// isUnseenDisk reports whether a target whose log has gone back to an unknown entry is another disk, and has lost
+// nothing: it has left while another host was the master, or is another file system. One without a log is emptied.
+func (s *shipment) isUnseenDisk(ctx context.Context, head history.Ref) bool {
+	if head == (history.Ref{}) {
+		return false
+	}
+	return tookOverSince(ctx, s, head.Epoch) || s.audit.mount(ctx).Replaces(hints.Mount(s.hint))
+}
+
+// doubtOldRecords is for a target with a log. If another master has shipped there since this host did, the disk may
+// have been exchanged meanwhile, so the chains that this host has recorded prove no loss.
+func (s *shipment) doubtOldRecords(ctx context.Context) {
+	epoch := s.newestEpoch().Head.Epoch
+	if s.sent == (history.Ref{}) || s.route().storesObjects() || hints.AreReachesOf(s.hint, epoch) ||
+		!tookOverSince(ctx, s, s.sent.Epoch) {
+		return
+	}
+	if err := s.audit.records().DoubtReaches(ctx); err == nil {
+		hints.SetReachesOf(&s.hint, epoch)
+	} else if ctx.Err() == nil {
+		s.Log.Warn("cannot record for the audit that the target may be another disk", "target", s.where, "err", err)
+	}
+}
+
+// tookOverSince reports whether the shipping host is the master, and another one has been the master in an
+// epoch or after it.
+func tookOverSince(ctx context.Context, s *shipment, epoch int) bool {
+	newest := s.newestEpoch()
+	return newest.Host == s.host && s.own.HadOtherMaster(ctx, s.host, epoch, newest.Head.Epoch-1)
 }
 
 // checkMount notes that the mount of a target with a log is missing or back. It asks only a target that has gone back,

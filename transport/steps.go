@@ -103,6 +103,9 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 	}
 	s.hint.Log = s.there.Hint()
 	head := s.hint.Log.Head
+	if s.before == (history.Ref{}) && len(s.there.Epochs) > 0 {
+		s.doubtOldRecords(ctx)
+	}
 	if head.Compare(s.sent.Name) < 0 {
 		s.noteWentBack(ctx, head)
 	}

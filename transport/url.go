@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -78,8 +79,9 @@ func locate(where string) (at location, q query, err error) {
 	case strings.Contains(where, "#"):
 		return at, q, fmt.Errorf("a '#' in the path must be written %%23")
 	}
-	// Only for this option: with another one, an earlier release may have stored backups under that name.
-	if place, _, _ := strings.Cut(where, "?"); strings.Contains(place, "&patches=") {
+	// Only for these options: with another one, an earlier release may have stored backups under that name. It may
+	// have with keep- too, but a prune would then remove what the target was meant to keep.
+	if place, _, _ := strings.Cut(where, "?"); strings.Contains(place, "&patches=") || strayKeep.MatchString(place) {
 		return at, q, wrongOption(errors.New("the first option follows a '?'; a '&' in the path is written %26"))
 	}
 	if q, err = parseQuery(where); err != nil {
@@ -107,6 +109,9 @@ func locate(where string) (at location, q query, err error) {
 	return at, q, err
 }
 
+// strayKeep matches a rule of retention that has become a part of a path.
+var strayKeep = regexp.MustCompile(`[?&]keep-[a-z]+=`)
+
 // optionIn returns the form of an option that a path seems to have, or "". Releases have accepted the other options
 // as a part of a path.
 func optionIn(path string) string {
@@ -115,6 +120,8 @@ func optionIn(path string) string {
 		return "key=FILE"
 	case strings.Contains(path, "?patches="), strings.Contains(path, "&patches="):
 		return "patches=yes"
+	case strayKeep.MatchString(path):
+		return path[strayKeep.FindStringIndex(path)[0]+1:]
 	}
 	return ""
 }

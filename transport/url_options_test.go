@@ -11,7 +11,8 @@ import (
 )
 
 func TestAnOptionIsNotTakenForAPartOfAPath(t *testing.T) {
-	for _, option := range []string{"?patches=yes", "?keep-last=3&patches=yes", "?key=/k"} {
+	options := []string{"?patches=yes", "?keep-last=3&patches=yes", "?key=/k", "?keep-last=-1", "&keep-within=1y"}
+	for _, option := range options {
 		path := t.TempDir() + "/zodb" + option
 		require.Contains(t, fault.Next(transport.CheckTarget(path)), "file:///path?", path)
 		require.NoError(t, os.MkdirAll(path, 0o700))
@@ -20,5 +21,10 @@ func TestAnOptionIsNotTakenForAPartOfAPath(t *testing.T) {
 	for _, url := range []string{"file:///mnt/zodb", "s3://backups/site", "sftp://bms2/zodb"} {
 		require.ErrorIs(t, transport.CheckTarget(url+"&patches=yes"), fault.Usage)
 		require.NoError(t, transport.CheckTarget(url+"%26patches=yes?keep-last=1&patches=yes"))
+		require.ErrorIs(t, transport.CheckTarget(url+"&keep-last=-1"), fault.Usage)
+		require.NoError(t, transport.CheckTarget(url+"&keep-out?keep-last=1&keep-daily=2"))
+	}
+	for _, url := range []string{"s3://backups/site", "sftp://bms2/zodb"} {
+		require.NoError(t, transport.CheckTarget(transport.TargetName(url+"%26keep-last=-1")), "hints have that name")
 	}
 }

@@ -332,7 +332,11 @@ func TestWhatAPruneHasGivenUpComesBackOnlyOnRequest(t *testing.T) {
 	s.requireSound("READ", "Fdd")
 	s.requireQuiet()
 
-	require.Empty(t, s.run(0, "ship --all"))
+	require.Contains(t, s.run(0, "ship --all -v"), "sent only with --deleted")
+	s.requireSound("READ", "Fdd")
+	require.Contains(t, s.run(2, "ship --deleted"), "needs --all")
+
+	require.Empty(t, s.run(0, "ship --all --deleted"))
 	s.requireSound("READ", "FdFFdd")
 	require.Empty(t, s.stored("/pruned/"))
 	s.requireQuiet()

@@ -44,12 +44,53 @@ func survivorsOf(ctx context.Context, db site.Database, own site.Address, target
 	db = db.Owner() // -r changes the policy of this prune, not those of the other copies
 	db.Repository = own
 	others, _ := db.Copies(ctx, site.Target|site.Remembered) // backup and check report the error
-	return survivors{db: db, targets: append(db.CopiesAt(site.Target, targets...), others.Besides(targets...)...)}
+	others = others.Besides(targets...).Recall(ctx)
+	return survivors{db: db, targets: append(db.CopiesAt(site.Target, targets...), others...)}
+}
+
+// addresses returns those of the repository and of the targets, in this order.
+func (v survivors) addresses() []site.Address {
+	return append([]site.Address{v.db.Repository}, v.targets.Addresses()...)
+}
+
+// otherNames is retention.Options.OtherNames. A drop counts if the pruned copy or the master's repository has it. A
+// copy that does not answer adds no name; if it has one, the audit later restores that chain from there.
+func (o *pruneOptions) otherNames(ctx context.Context, own repository.NameIDs) (names []repository.NamedMoment) {
+	repo, ok := o.mastersRepository(ctx)
+	if !ok {
+		return nil
+	}
+	all := survivorsOf(ctx, o.DB, o.own, o.targets).addresses()
+	if !slices.ContainsFunc(all, o.DB.Repository.LeadsTo) {
+		return nil
+	}
+
+	ofMaster, _ := repository.ListNames(ctx, repo) // without its drops, more is kept
+	isKnown := func(id string) bool {
+		isFound := slices.ContainsFunc(names, func(m repository.NamedMoment) bool { return m.ID == id })
+		return isFound || own.Has(id) || slices.Contains(ofMaster.Dropped, id)
+	}
+	for _, where := range slices.DeleteFunc(all, o.DB.Repository.LeadsTo) {
+		o.askBriefly(ctx, where, func(ctx context.Context, place backend.Source) {
+			names = append(names, repository.NamesBesides(ctx, place, isKnown)...)
+		})
+	}
+	return names
+}
+
+// askBriefly lets ask read another copy for a limited time, if that copy can be opened.
+func (o *pruneOptions) askBriefly(ctx context.Context, where site.Address, ask func(context.Context, backend.Source)) {
+	ctx, cancel := clock.Within(ctx, app.ShortPatience)
+	defer cancel()
+	if place, err := o.OpenBriefly(ctx, where, nil, slog.New(slog.DiscardHandler)); err == nil {
+		defer place.Close()
+		ask(ctx, place)
+	}
 }
 
 // veto is a retention.Veto.
 func (v survivors) veto(ctx context.Context, goes func(string) bool, last history.Name) error {
-	all := append([]site.Address{v.db.Repository}, v.targets.Addresses()...)
+	all := v.addresses()
 	if !slices.ContainsFunc(all, v.pruned.LeadsTo) {
 		return nil
 	}
@@ -99,12 +140,12 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 		if !isAfterShipment { // another host may prune a target, and then by the same settings
 			db.PrunesTargets = new(true)
 		}
-		v := survivorsOf(ctx, db, o.ownRepository(), o.targets)
+		v := survivorsOf(ctx, db, o.own, o.targets)
 		v.pruned = o.DB.Repository
 		v.place = place
 		v.isAfterShipment = isAfterShipment
 
-		withPolicy := v.targets.Of(site.Target)
+		withPolicy := v.targets.WithPolicy()
 		if v.to, err = o.Connect(log); err == nil {
 			err = app.CheckTargets(withPolicy.Addresses())
 		}
@@ -122,9 +163,8 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 
 // mastersRepository returns the repository with the records of the site. ok is false on any host but the master.
 func (o *pruneOptions) mastersRepository(ctx context.Context) (_ backend.Dir, ok bool) {
-	own := o.ownRepository()
-	repo := backend.Dir(own.Local())
-	if repo == "" || own != o.origin && !audit.BacksUpInto(repo) {
+	repo := backend.Dir(o.own.Local())
+	if repo == "" || o.own != o.origin && !audit.BacksUpInto(repo) {
 		return "", false
 	}
 	if data := cmp.Or(o.DB.Configured.Data, o.DB.Owner().Configured.Data); data != "" {
@@ -172,10 +212,16 @@ func (s siteRecords) Known(ctx context.Context) placement.Known {
 	return records.Known(ctx)
 }
 
-// ownRepository returns this host's repository of the database that is pruned. If that is unknown, it is the pruned
-// copy itself.
+// ownRepository returns this host's repository of the database that is pruned. Without a configuration, a directory
+// target shows it. If it is unknown, it is the pruned copy itself.
 func (o *pruneOptions) ownRepository() site.Address {
-	return cmp.Or(o.origin, o.DB.Owner().Configured.Repository, o.DB.Repository)
+	if own := cmp.Or(o.origin, o.DB.Owner().Configured.Repository); own.Name != "" {
+		return own
+	}
+	if k := o.DB.Known(app.ShortPatience); k.Shipper.Name != "" && !k.IsStandby {
+		return k.Shipper
+	}
+	return o.DB.Repository
 }
 
 // notePruned tells this host's audit which chains a prune has removed from a copy. After a failure or a crash, the
@@ -187,7 +233,7 @@ func (o *pruneOptions) notePruned(ctx context.Context, place backend.Source, res
 			removed = append(removed, c.Chain)
 		}
 	}
-	repo := backend.Dir(o.ownRepository().Local())
+	repo := backend.Dir(o.own.Local())
 	if res.DryRun || repo == "" {
 		return
 	}
@@ -196,8 +242,28 @@ func (o *pruneOptions) notePruned(ctx context.Context, place backend.Source, res
 	if len(removed) > 0 {
 		_ = of.ForgetPruned(ctx, removed)
 	}
-	if o.origin.Name == "" { // a person may have given up a gap, whose warning then ends with the next backup
-		_ = of.RetryGap(ctx)
+	if o.origin.Name != "" {
+		return
+	}
+	_ = of.RetryGap(ctx) // a person may have given up a gap, whose warning then ends with the next backup
+	if len(removed) > 0 {
+		o.noteGivenUp(ctx, of, place)
+	}
+}
+
+// noteGivenUp copies the marks of a person's prune into the master's records. Those still count while the copy is
+// away, and after it has lost its marks.
+func (o *pruneOptions) noteGivenUp(ctx context.Context, of auditstate.Of, place backend.Source) {
+	others := siteRecords{o, place}.Known(ctx).Chains
+	if len(others) == 0 { // nothing could be sent back
+		return
+	}
+	listing, err := repository.ReadLog(place).Listing(ctx)
+	if err != nil {
+		return
+	}
+	if givenUp, err := repository.GivenUpRanges(ctx, place, listing); err == nil {
+		_ = of.NoteExpired(ctx, givenUp, others)
 	}
 }
 

@@ -208,7 +208,7 @@ func TestAChainThatEveryCopyHasLostEndsWhenItExpires(t *testing.T) {
 func TestATargetThatIsDownStopsNoDailyPrune(t *testing.T) {
 	for line, want := range map[string]struct{ chains, holds int }{
 		"backup --full":                       {2, 0},
-		"backup --full --prune-targets=false": {5, 1}, // it may keep everything
+		"backup --full --prune-targets=false": {3, 1}, // it may keep all that it does not have yet
 	} {
 		t.Run(line, func(t *testing.T) {
 			s := newNightly(t, "directory", "targets: ['WRITE']")

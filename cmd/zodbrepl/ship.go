@@ -44,9 +44,9 @@ is known to be damaged, ship sends what is new, and exits with code 4.
 
 A new target gets the newest chain. From then on, it gets each chain that
 its policy retains, also after an outage. --all sends the earlier history
-too, and the retained chains that a prune has removed. With a configuration
-it takes them from any copy; to read an encrypted one, give recovery.key
-with --key.
+too. With a configuration it takes them from any copy; to read an encrypted
+one, give recovery.key with --key. A chain that a prune has removed from a
+target comes back only with --all --deleted.
 
 A target that is missing increments which this repository does not have
 continues with a full backup. If there is none that it can take, ship exits
@@ -77,7 +77,8 @@ environment, ~/.aws or a role. With --key, every target is encrypted.`,
 		Settings:  "repository targets:target patches prune-targets" + app.PlaceSettings,
 		Unused: []app.Unused{{Options: "all anew prune-targets",
 			Why:  "cannot be used with --begin, which sends no backup",
-			When: func(v *app.Values) bool { return v.IsOn("begin") }}},
+			When: func(v *app.Values) bool { return v.IsOn("begin") }},
+			{Options: "deleted", Why: "needs --all", When: func(v *app.Values) bool { return !v.IsOn("all") }}},
 		Options: func() app.Options { return &shipOptions{} },
 		Run:     app.EachWithResult(runShip),
 	}
@@ -87,6 +88,7 @@ type shipOptions struct {
 	app.Common
 	targets        []string
 	all, anew      bool
+	deleted        bool
 	begin, patches bool
 }
 
@@ -96,6 +98,8 @@ func (o *shipOptions) Flags() []cli.Flag {
 		app.ListFlag(&o.targets, "target",
 			"send to `TARGET`: a directory (a path or file:///path) or "+transport.RemoteForms()),
 		app.BoolFlag(&o.all, "all", "also send the older chains that a target is missing and retains"),
+		app.BoolFlag(&o.deleted, "deleted",
+			"with --all: also send the retained chains that a prune has removed from a target"),
 		app.BoolFlag(&o.anew, "anew",
 			"if a target holds another history, start it again: its contents are moved to quarantine; "+
 				"fill an emptied target without a warning from check"),
@@ -236,6 +240,9 @@ func printShip(w io.Writer, results []transport.TargetResult) {
 		}
 		if len(r.Unsent) > 0 {
 			plain.Fprintf(w, "  older chains not sent: %s\n", strings.Join(r.Unsent, ", "))
+		}
+		if len(r.GivenUp) > 0 {
+			plain.Fprintf(w, "  pruned there, and sent only with --deleted: %s\n", strings.Join(r.GivenUp, ", "))
 		}
 		for _, a := range r.Standbys {
 			plain.Fprintf(w, "  %s on %s: %s, has applied %s (%s)%s\n", a.Role, a.Host, a.Condition, a.LastTID,

@@ -118,7 +118,7 @@ func (o olderChains) sendTo(ctx context.Context, target site.Address, r *transpo
 	progress, done := o.progress()
 	res, err := backfill.Run(ctx, backfill.Options{Target: place, Dir: target.Dir, Donors: donors, Repository: o.repo,
 		Retains: o.policyOf(target), Patches: transport.WantsPatches(target.String(), o.patches), Space: o.space(),
-		Progress: progress, Log: o.out.Logger()})
+		GivenUpToo: o.deleted, Progress: progress, Log: o.out.Logger()})
 	done()
 
 	r.Increments = append(r.Increments, res.Increments...)
@@ -129,6 +129,9 @@ func (o olderChains) sendTo(ctx context.Context, target site.Address, r *transpo
 		r.Unsent = append(r.Unsent, string(u.Chain))
 	}
 	slices.Sort(r.Unsent)
+	for _, chain := range res.GivenUp {
+		r.GivenUp = append(r.GivenUp, string(chain))
+	}
 	for _, unread := range res.Unread {
 		o.warnOfUnread(target, unread.Err)
 	}

@@ -158,6 +158,9 @@ func TestShipAllDoesNotSendAgainWhatTheTargetHasPruned(t *testing.T) {
 	s.run(0, "prune -r WRITE --keep-last 1")
 	require.Empty(t, s.run(0, "ship --all"))
 	s.requireSound("READ", "FddF")
+
+	require.Empty(t, s.run(0, "ship --all --deleted"))
+	s.requireSound("READ", "FddFdF")
 }
 
 func TestShipAllTakesEachFileFromACopyThatHasItAndNamesTheRest(t *testing.T) {
@@ -415,8 +418,10 @@ func TestShipAllSendsTheChainsOfRepozo(t *testing.T) {
 
 		s.grow("F")
 		s.run(0, "prune -r WRITE --keep-last 1")
-		require.Contains(t, s.run(0, "ship --all"), "may have pruned")
+		require.Contains(t, s.run(0, "ship --all -v"), "sent only with --deleted")
 		require.Equal(t, "F", s.shape("READ"))
+		require.Empty(t, s.run(0, "ship --all --deleted"))
+		require.Equal(t, "FdFF", s.shape("READ"))
 	}, testkit.Size([]string{"directory"}, []string{"directory", "encrypted bucket"})...)
 }
 

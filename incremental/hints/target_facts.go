@@ -17,6 +17,7 @@ import (
 const (
 	keyWantsPatches = "patches"                    // "yes"
 	keyKeep         = "keep"                       // "?", then the keep options of its URL
+	keyWholeCopy    = "whole copy"                 // "yes"
 	keyDamage       = "forwarded damage"           // a finding.Kind
 	keyCopyDamage   = "forwarded damage of copies" // an epoch
 	keyVersion      = "forwarded version"          // a hash
@@ -52,6 +53,18 @@ func SetKeepOptions(h *Hint, url string) {
 	_, query, _ := strings.Cut(url, "?")
 	isOther := func(option string) bool { return !strings.HasPrefix(option, "keep-") }
 	h.SetReason(keyKeep, "?"+strings.Join(slices.DeleteFunc(strings.Split(query, "&"), isOther), "&"))
+}
+
+// IsWholeCopy reports whether the target has only ever been sent as a whole, and gets no regular shipments.
+func IsWholeCopy(h Hint) bool { return h.Told[keyWholeCopy] != "" }
+
+// SetWholeCopy records the answer of IsWholeCopy.
+func SetWholeCopy(h *Hint, is bool) {
+	value := ""
+	if is {
+		value = "yes"
+	}
+	h.SetReason(keyWholeCopy, value)
 }
 
 // SeenStandbys returns what the last shipment has recorded of the statuses in the target, or "".
@@ -131,6 +144,7 @@ func sourceNotedValue(epoch int, data string) string {
 const (
 	keyMount        = "mount"         // a diskspace.Mount in JSON
 	keyWasUnmounted = "was unmounted" // "yes"
+	keyReachesOf    = "reaches of"    // an epoch
 )
 
 // HasMount reports whether a shipment has asked for the file system of the target, also if it got no answer.
@@ -157,3 +171,10 @@ func SetMount(h *Hint, m diskspace.Mount) {
 // WasUnmounted reports whether a shipment has ever gone to the disk below the target's mount point. That directory
 // may then have the same log as the target.
 func WasUnmounted(h Hint) bool { return h.Told[keyWasUnmounted] != "" }
+
+// AreReachesOf reports whether a shipment in an epoch has dropped the records of chains from before this host took
+// over. A shipment that keeps failing must not drop the new ones too.
+func AreReachesOf(h Hint, epoch int) bool { return h.Told[keyReachesOf] == strconv.Itoa(epoch) }
+
+// SetReachesOf records that a shipment has done so.
+func SetReachesOf(h *Hint, epoch int) { h.SetReason(keyReachesOf, strconv.Itoa(epoch)) }

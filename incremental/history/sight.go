@@ -271,3 +271,14 @@ func (l *Log) kindOf(ctx context.Context, name Name, epochs []Epoch) (Kind, erro
 	}
 	return r.Kind, nil
 }
+
+// HadOtherMaster reports whether another host has begun one of the epochs from one to another, both included. An epoch
+// whose first entry cannot be read counts as such.
+func (l *Log) HadOtherMaster(ctx context.Context, host string, from, to int) bool {
+	for epoch := from; epoch <= to; epoch++ {
+		if zero, err := l.Read(ctx, Name{Epoch: epoch}); err != nil || zero.Host != host {
+			return true
+		}
+	}
+	return false
+}

@@ -57,3 +57,15 @@ func CopyNames(ctx context.Context, from backend.Source, to backend.Place) (adde
 	}
 	return added, cmp.Or(ctx.Err(), damage)
 }
+
+// NamesBesides returns the names in force in a copy whose ids are not known, and reads only those. It leaves out the
+// ones that cannot be read: the audit of that copy reports them.
+func NamesBesides(ctx context.Context, src backend.Source, isKnown func(id string) bool) (names []NamedMoment) {
+	ids, _ := ListNames(ctx, src)
+	for _, id := range slices.DeleteFunc(ids.InForce, isKnown) {
+		if m, _, err := readName(ctx, src, id); err == nil {
+			names = append(names, m)
+		}
+	}
+	return names
+}

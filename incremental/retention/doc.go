@@ -8,6 +8,7 @@
 //     same afterwards.
 //   - No chain goes that has a hold: for the repair of known damage, for another copy, for a standby, or for a reader
 //     with a [repository.Lease]. Package incremental/copies/holds decides that, and the run records it for status.
+//   - A name keeps its chain also if only another copy has the file of that name: see [Options.OtherNames].
 //   - A read that fails removes nothing more, and two plans from separate reads must agree.
 //   - A delta that stays keeps its full backup and the deltas before it.
 //   - Entries are named in pruned/ before their files are removed. So a crash leaves no gap, and the next run

@@ -149,6 +149,7 @@ func (l Location) String() string {
 	if !l.asOf.IsZero() {
 		add("as-of", l.asOf.Format(time.RFC3339))
 	}
+	u.RawPath = strings.ReplaceAll(u.EscapedPath(), "&keep-", "%26keep-") // else it is refused as a misplaced option
 	u.RawQuery = strings.Join(query, "&")
 	return u.String()
 }

@@ -37,6 +37,7 @@ func (r Remote) String() string {
 	if !path.IsAbs(r.Path) {
 		u.Path = path.Join("/~", r.Path)
 	}
+	u.RawPath = strings.ReplaceAll(u.EscapedPath(), "&keep-", "%26keep-") // else it is refused as a misplaced option
 	return u.String()
 }
 

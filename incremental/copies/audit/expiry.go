@@ -13,10 +13,13 @@ import (
 	"zodbrepl/incremental/copies/holds"
 	"zodbrepl/incremental/copies/placement"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/diskspace"
+	"zodbrepl/internal/sys/timeout"
 )
 
 // Expiry is what a prune is about to remove from one copy.
@@ -78,14 +81,36 @@ func (s Site) Await(ctx context.Context, c Copy, e Expiry, failure error) (objec
 	return s.newScope(ctx, c, auditstate.Present).awaits(ctx, e, failure)
 }
 
-// awaits takes the chains of an unreachable copy from the records. One that answers, and is empty or unreadable, is
+// awaits takes the chains of a copy that is away from the records. One that is there, and is empty or unreadable, is
 // not known to have any.
 func (sc *scope) awaits(ctx context.Context, e Expiry, failure error) error {
 	var stock placement.Copy
-	if errors.Is(failure, fault.Unreachable) {
+	if sc.isAway(ctx, failure) {
 		stock = sc.recordedStock(ctx)
 	}
 	return sc.lags(ctx, e, stock, sc.unexamined(failure))
+}
+
+// isAway reports whether a copy has failed because it is down, or its disk is not there: its path does not exist, or
+// nothing is mounted where the last shipment found it. A bucket that does not exist is lost.
+func (sc *scope) isAway(ctx context.Context, failure error) bool {
+	switch {
+	case errors.Is(failure, fault.Unreachable):
+		return true
+	case backend.AbilitiesOf(sc.Place).Has(backend.StoresObjects):
+		return false
+	case errors.Is(failure, fault.Absent):
+		return true
+	}
+
+	var now diskspace.Mount // unknown after a failure
+	if remote, ok := backend.StorageOf(sc.Place).(backend.Mounted); ok {
+		now = remote.Mount(ctx)
+	} else if sc.Dir != "" {
+		now, _ = timeout.Get(ctx, timeout.Limit{Where: sc.Place, After: time.Minute},
+			func() (diskspace.Mount, error) { return diskspace.MountOf(sc.Dir), nil }, nil)
+	}
+	return now.Missing(hints.Mount(hints.OfTarget(ctx, sc.Repository, sc.of.Copy))) != ""
 }
 
 func (sc *scope) unexamined(failure error) error {

@@ -96,9 +96,16 @@ func TestDamageThatTheExpiredFilesCannotRepairHoldsNothing(t *testing.T) {
 	require.True(t, s.prunes(true))
 }
 
-func TestOnlyALongerRetentionWaitsForAnAbsentCopy(t *testing.T) {
+func TestAnAbsentCopyHoldsNoChainThatItIsKnownToHave(t *testing.T) {
 	s := newExpiringSite(t)
 	require.NoError(t, os.RemoveAll(string(s.Shipped)))
+	require.True(t, s.prunes(true))
+}
+
+func TestOnlyALongerRetentionWaitsForAnEmptiedCopy(t *testing.T) {
+	s := newExpiringSite(t)
+	require.NoError(t, os.RemoveAll(string(s.Shipped)))
+	require.NoError(t, os.Mkdir(string(s.Shipped), 0o750))
 	require.False(t, s.prunes(true))
 	require.True(t, s.prunes(false))
 }

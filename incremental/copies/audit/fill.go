@@ -95,14 +95,17 @@ func (fl *filler) findGap(ctx context.Context, stock placement.Copy, recorded au
 
 	stock.Policy = fl.policy
 	stock.From = fl.of.OwedFrom(ctx, fl.policy != nil)
-	if !stock.MayHaveGap() {
+	named := fl.namedAndAbsent(ctx, stock)
+	if !stock.MayHaveGap() && len(named) == 0 {
 		return auditstate.Gap{}
 	}
 
 	var missed []history.Name
 	for _, v := range placement.Decide(stock, fl.records().Known(ctx)) {
+		isOwed := v.IsMissed() || v.Presence == placement.GivenUp && named[v.Stamp] != "" &&
+			fl.hasName(ctx, named[v.Stamp])
 		// The newest chain is left to the shipments.
-		if v.IsMissed() && v.Full != (history.Name{}) && v.Full.Compare(newest) < 0 {
+		if isOwed && v.Full != (history.Name{}) && v.Full.Compare(newest) < 0 {
 			missed = append(missed, v.Full)
 		}
 	}
@@ -116,6 +119,29 @@ func (fl *filler) findGap(ctx context.Context, stock placement.Copy, recorded au
 	gap.From = missed[0]
 	gap.Count = len(missed)
 	return gap
+}
+
+// namedAndAbsent returns the id of a name for each named chain that the copy does not have, if it has given up any. A
+// prune removes such a chain only while the file of its name is lost, and no other copy can be asked.
+func (fl *filler) namedAndAbsent(ctx context.Context, stock placement.Copy) map[repository.Stamp]string {
+	if len(stock.GivenUp) == 0 {
+		return nil
+	}
+	ids := map[repository.Stamp]string{}
+	names, _ := repository.ReadNames(ctx, fl.Repository) // its audit reports the error
+	for _, m := range names {
+		ids[m.Chain] = m.ID
+	}
+	for _, c := range stock.Chains {
+		delete(ids, c.Stamp)
+	}
+	return ids
+}
+
+// hasName reports whether a name of the repository is in force in the copy too. A person may have dropped it there.
+func (fl *filler) hasName(ctx context.Context, id string) bool {
+	ids, _ := repository.ListNames(ctx, fl.Place) // the next round asks again
+	return slices.Contains(ids.InForce, id)
 }
 
 // noteRefilling lets the warning of an emptied repository end, if the targets have chains from before the loss. With a

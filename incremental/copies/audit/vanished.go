@@ -6,9 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/sys/nodename"
 )
 
 // findVanished compares the chains with those that the copy is known to have had, and notes how far they reach now.
@@ -16,7 +18,7 @@ import (
 func (ex *examiner) findVanished(ctx context.Context, s *survey) error {
 	away := ex.of.AwayDisks(ctx)
 	hasLeft := func(a auditstate.Away) bool { return a.Head == s.Past.Head }
-	if s.Past.Head.Compare(s.recorded.Name) < 0 && slices.ContainsFunc(away, hasLeft) {
+	if s.Past.Head.Compare(s.recorded.Name) < 0 && (slices.ContainsFunc(away, hasLeft) || ex.isUnseenDisk(ctx, s)) {
 		s.recorded = s.Past.Head // the next shipment exchanges the records
 		s.isOtherDisk = true
 		return nil
@@ -75,6 +77,16 @@ func (ex *examiner) findVanished(ctx context.Context, s *survey) error {
 		s.vanished = nil
 	}
 	return unread
+}
+
+// isUnseenDisk reports whether a sound target, whose log has gone back, has left its path under another master.
+func (ex *examiner) isUnseenDisk(ctx context.Context, s *survey) bool {
+	if ex.IsOwn || len(s.problems) > 0 || backend.AbilitiesOf(ex.Place).Has(backend.StoresObjects) {
+		return false
+	}
+	host, err := nodename.Get(ctx)
+	own := repository.ReadLog(ex.Repository)
+	return err == nil && own.HadOtherMaster(ctx, history.Printable(host), s.Past.Head.Epoch, s.recorded.Epoch-1)
 }
 
 func entriesOf(chains []auditstate.Reach) (all []history.Range) {

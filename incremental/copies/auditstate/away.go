@@ -85,6 +85,41 @@ func (o Of) Exchange(ctx context.Context, left, found history.Ref) (isKnown bool
 	return true, o.forgetAudit(ctx)
 }
 
+// MeetDisk follows an Exchange for a disk that this host has never seen. None of the records in force are about it.
+// An examination that was overdue at this path stays so. After a crash, the next shipment repeats both.
+func (o Of) MeetDisk(ctx context.Context) error {
+	if err := o.writeHealings(ctx, nil); err != nil {
+		return err
+	}
+	return o.replaceReachesByGap(ctx, o.Forget)
+}
+
+// DoubtReaches is for records that may be those of another disk, and makes an audit due.
+func (o Of) DoubtReaches(ctx context.Context) error { return o.replaceReachesByGap(ctx, o.forgetAudit) }
+
+// replaceReachesByGap forgets which chains the copy has had, and keeps that it is owed them. So the missing ones are
+// sent like those of an outage, without an alarm. forget must make an audit due, which notes the chains again.
+func (o Of) replaceReachesByGap(ctx context.Context, forget func(context.Context) error) error {
+	known, err := o.Reaches(ctx)
+	if err != nil {
+		return err
+	}
+	from := o.Read(ctx, Present).Gap.From
+	for _, r := range known {
+		if from == (history.Name{}) || r.Chain.Compare(from) < 0 {
+			from = r.Chain
+		}
+	}
+
+	if err := forget(ctx); err != nil {
+		return err
+	}
+	if err := o.SetGap(ctx, Gap{From: from}); err != nil {
+		return err
+	}
+	return o.ReplaceReaches(ctx, known, nil)
+}
+
 // Returned forgets that the disk whose log ended with head was away.
 func (o Of) Returned(ctx context.Context, head history.Ref) error {
 	return o.removeAway(ctx, slices.DeleteFunc(o.AwayDisks(ctx), func(a Away) bool { return a.Head != head }))

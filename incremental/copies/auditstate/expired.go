@@ -10,7 +10,8 @@ import (
 
 // expiry says that a copy has no use for some entries that it does not have, although no mark there shows that.
 // Another program has removed their expired chain, or only the listing of another copy has shown that they have
-// expired. It is stored like a Reach.
+// expired. The marks of a person's prune are recorded too, since they are lost with the copy. It is stored like a
+// Reach.
 type expiry struct {
 	First history.Name `json:"expired_from"`
 	Last  history.Name `json:"expired_to"`

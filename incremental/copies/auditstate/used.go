@@ -87,6 +87,12 @@ func (u Used) BlobDirectory(ctx context.Context) string {
 	return all.Blobs
 }
 
+// NodeName returns the name under which this host has last backed up this Data.fs; "": not known.
+func (u Used) NodeName(ctx context.Context) string {
+	all, _ := u.readFile(ctx, u.Data+usedExt)
+	return all.Host
+}
+
 // noteLog finds a log that was begun by a backup which could not see this record, and makes up for its warning. An
 // older log is that of a rotated disk.
 func (all *usedCopies) noteLog(ctx context.Context, repo backend.Dir) (isNew bool) {

@@ -6,8 +6,10 @@
 //
 // It promises:
 //
-//   - The target gets only entries of its own timeline, and with OnlyGaps none that a prune has given up. Its newest
-//     chain is not touched, so backups and standbys continue meanwhile.
+//   - The target gets only entries of its own timeline. Its newest chain is not touched, so backups and standbys
+//     continue meanwhile.
+//   - A chain that a prune has given up there is sent only with GivenUpToo, or if it has a name. No prune removes such
+//     a chain knowingly: the file of the name was lost.
 //   - An entry is created after its blobs, its list and its data, each verified by the hash in the log.
 //   - A run that dies leaves the beginning of a chain, which can be recovered. The next run continues there.
 //   - Each blob directory is listed at most once, unless a prune runs meanwhile.
@@ -17,6 +19,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
+	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
@@ -41,6 +45,8 @@ type Options struct {
 	OnlyGaps bool
 	From     history.Name
 	Expired  []history.Range
+	// GivenUpToo, without OnlyGaps, also sends the retained chains that a prune has given up in the target.
+	GivenUpToo bool
 
 	Patches  bool // the target takes patches
 	Space    *reserve.Guard
@@ -56,6 +62,8 @@ type Result struct {
 	Unread                   []Unread
 	// Expired are the chains of which the target has not all, and that its policy does not retain.
 	Expired []placement.Verdict
+	// GivenUp are the chains that only Options.GivenUpToo would send, the oldest first.
+	GivenUp []repository.Stamp
 }
 
 // Unread is a donor whose chains are not known.
@@ -92,6 +100,9 @@ func unsendable(err error) error { return fault.New(errUnsendable, "").Because(e
 // Run sends the chains that the target is missing and retains, the newest first. The error is a failure of the target.
 // The result is valid even then.
 func Run(ctx context.Context, o Options) (res Result, _ error) {
+	if o.GivenUpToo && o.Retains == nil { // without a policy, what was given up would count as expired
+		o.Retains = func(points []time.Time) []bool { return slices.Repeat([]bool{true}, len(points)) }
+	}
 	donors, unread := openDonors(ctx, o.Donors)
 	res.Unread = unread
 	if ctx.Err() != nil || !o.OnlyGaps && hasAllEnds(ctx, o, donors) {
@@ -130,11 +141,10 @@ func (res *Result) fill(ctx context.Context, o Options, donors []*donor, files *
 		return err
 	}
 	donors, res.Unread = log.related(ctx, donors)
-	chains, expired, err := plan(ctx, log, donors, o)
+	chains, err := res.plan(ctx, log, donors, o)
 	if err != nil {
 		return err
 	}
-	res.Expired = expired
 
 	s := &sender{Options: o, log: log, donors: donors, files: files, prunes: prunes, unmarked: unmarked,
 		blobs: blobSender{files, newBlobIndex(o.Target)}, isFresh: map[repository.Stamp]bool{}}

@@ -22,7 +22,8 @@ type chain struct {
 	unlogged    []repository.Increment // only a .dat lists them
 	parts       []placement.Chain      // that the copies have
 	isNamed     bool
-	isGivenUp   bool // in the target, which gets it all the same
+	hasOwnName  bool // a name was given in it, so every copy that has it keeps it
+	isGivenUp   bool // in the target
 	donors      []*donor
 }
 
@@ -42,9 +43,9 @@ func idOf(inc repository.Increment) chainID {
 	return chainID{entry: inc.Entry.Data.Chain}
 }
 
-// plan returns the chains that the target is to get, the oldest first, and Result.Expired.
-func plan(ctx context.Context, log *targetLog, donors []*donor, o Options) (chains []*chain,
-	expired []placement.Verdict, _ error) {
+// plan returns the chains that the target is to get, the oldest first. It sets Expired and GivenUp.
+func (res *Result) plan(ctx context.Context, log *targetLog, donors []*donor, o Options) (chains []*chain, _ error) {
+	res.Expired, res.GivenUp = nil, nil
 	set := chainSet{}
 	set.addStored(log.Catalog)
 	for _, d := range donors {
@@ -52,11 +53,11 @@ func plan(ctx context.Context, log *targetLog, donors []*donor, o Options) (chai
 	}
 	names, err := repository.ReadNames(ctx, log.place) // the shipment has copied them
 	if err != nil && o.Retains != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for _, d := range donors {
 		if err := set.markNamed(ctx, d.Catalog, names); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
 
@@ -68,16 +69,21 @@ func plan(ctx context.Context, log *targetLog, donors []*donor, o Options) (chai
 	for _, v := range placement.Decide(target, placement.Known{Chains: set.parts(), Names: names}) {
 		verdicts[v.Stamp] = v
 		if v.Retention == placement.Expired && v.Presence != placement.Whole {
-			expired = append(expired, v)
+			res.Expired = append(res.Expired, v)
 		}
 	}
 	for _, c := range set.sorted() {
-		if v := verdicts[c.full.Stamp]; log.takes(c, v, o.OnlyGaps) {
-			c.isGivenUp = v.Presence == placement.GivenUp
+		v := verdicts[c.full.Stamp]
+		c.isGivenUp = v.Presence == placement.GivenUp
+		switch {
+		case !log.takes(c, v, o.OnlyGaps):
+		case log.mayHavePruned(c) && !c.hasOwnName && !o.GivenUpToo:
+			res.GivenUp = append(res.GivenUp, c.full.Stamp)
+		default:
 			chains = append(chains, c)
 		}
 	}
-	return chains, expired, nil
+	return chains, nil
 }
 
 // RetainsAll reports whether a policy retains a recovery point of each chain of a repository.
@@ -179,6 +185,7 @@ func (s chainSet) markNamed(ctx context.Context, in *catalog.Catalog, names []re
 		}
 		if c := s[idOf(in.Stored[at.Chain].Increments[0])]; c != nil {
 			c.isNamed = true
+			c.hasOwnName = c.hasOwnName || name.Chain == c.full.Stamp
 		}
 	}
 	return nil
@@ -222,9 +229,15 @@ func (l *targetLog) takes(c *chain, v placement.Verdict, onlyGaps bool) bool {
 	case c.first.Compare(newest.Entry.Data.Chain) >= 0:
 		return false
 	case onlyGaps:
-		return v.IsMissed()
+		return v.IsMissed() || c.isGivenUp && c.hasOwnName
 	}
 	return v.IsOffered() || l.missesUnlogged(c)
+}
+
+// mayHavePruned reports whether a prune has given up a chain in the target. A chain of repozo leaves no mark, so one
+// that is missing counts as given up if any other is.
+func (l *targetLog) mayHavePruned(c *chain) bool {
+	return c.isGivenUp || c.full.Entry == nil && len(l.stock.GivenUp) > 0 && l.usable[c.full.Stamp] == 0 && !c.isNamed
 }
 
 func (l *targetLog) missesUnlogged(c *chain) bool {
@@ -232,7 +245,7 @@ func (l *targetLog) missesUnlogged(c *chain) bool {
 }
 
 // refusal returns why a chain has no place in the target, or nil.
-func (l *targetLog) refusal(c *chain, hasPolicy bool) error {
+func (l *targetLog) refusal(c *chain) error {
 	isOfFamily := func(inc repository.Increment) bool { return inc.Family() == c.full.Family() }
 	isOlder := func(d *donor) bool { return d.Past.Increments[0].Stamp < c.full.Stamp }
 	switch {
@@ -242,9 +255,6 @@ func (l *targetLog) refusal(c *chain, hasPolicy bool) error {
 		return nil
 	case l.Past.Increments[0].Stamp < c.full.Stamp || slices.ContainsFunc(c.donors, isOlder):
 		return unsuited(c, "it has no log entries, and would look like a loss between the chains that have some")
-	case !hasPolicy && len(l.Past.Listing.Pruned) > 0 && l.usable[c.full.Stamp] == 0:
-		return unsuited(c, "the target may have pruned this chain of repozo, which leaves no mark").
-			Remedy("to send it, put the policy of the target into its URL, such as keep-last=-1")
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func (s *sender) sendAll(ctx context.Context, chains []*chain) (unsent []Unsent,
 
 // send copies what the target is missing of a chain, up to the first increment that no donor has intact.
 func (s *sender) send(ctx context.Context, c *chain) error {
-	if err := s.log.refusal(c, s.Retains != nil); err != nil {
+	if err := s.log.refusal(c); err != nil {
 		return err
 	}
 	if err := firstOf(ctx, c.donors, func(d *donor) error { return backend.RequireUnsealed(d.place) }); err != nil {

@@ -44,7 +44,7 @@ func (v Verdict) IsMissed() bool {
 	return (v.Presence == Part || v.Presence == Absent) && v.Retention != Expired
 }
 
-// IsOffered reports whether the copy gets a chain if a person asks for all that it retains.
+// IsOffered reports whether the copy gets a chain if a person asks for all that it retains, even what was given up.
 func (v Verdict) IsOffered() bool { return v.Presence != Whole && v.Retention != Expired }
 
 // Lacking returns the entries of the chain that the copy does not have.

@@ -42,6 +42,16 @@ func (s Site) retained(ctx context.Context, target *Copy, sole []Chain, known st
 
 // expiredIn returns the chains that the policy of a copy lets expire. If a name cannot be read, none has expired.
 func expiredIn(ctx context.Context, c *Copy, known stock, recorded []auditstate.Reach) map[repository.Stamp]bool {
+	isExpired := map[repository.Stamp]bool{}
+	for chain, v := range verdictsIn(ctx, c, known, recorded) {
+		isExpired[chain] = v.Retention == placement.Expired
+	}
+	return isExpired
+}
+
+// verdictsIn judges each known chain by the policy and the marks of a copy. After an error it judges none.
+func verdictsIn(ctx context.Context, c *Copy, known stock,
+	recorded []auditstate.Reach) map[repository.Stamp]placement.Verdict {
 	facts, err := known.facts(ctx)
 	if err != nil {
 		return nil
@@ -53,11 +63,11 @@ func expiredIn(ctx context.Context, c *Copy, known stock, recorded []auditstate.
 		listing, _ := repository.ReadLog(c.Place).Listing(ctx)
 		of.GivenUp, _ = repository.GivenUpRanges(ctx, c.Place, listing)
 	}
-	isExpired := map[repository.Stamp]bool{}
+	verdicts := map[repository.Stamp]placement.Verdict{}
 	for _, v := range placement.Decide(of, facts) {
-		isExpired[v.Stamp] = v.Retention == placement.Expired
+		verdicts[v.Stamp] = v
 	}
-	return isExpired
+	return verdicts
 }
 
 // facts returns the chains and the names of the copies.

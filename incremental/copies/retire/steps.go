@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/copies/placement"
 	"zodbrepl/internal/fault"
 )
 
@@ -33,9 +34,14 @@ func (s Site) heirs(ctx context.Context, of *Copy) []*Copy {
 func (s Site) saveStep(ctx context.Context, from *Copy, sole []Chain, known stock) fault.Step {
 	heirs := s.heirs(ctx, from)
 	var takers []*Copy
+	ship := fault.Run("ship", "--all")
 	for _, heir := range heirs {
-		if markRetained(ctx, heir, sole, known) {
+		isAnyNew, isAnyGivenUp := markRetained(ctx, heir, sole, known)
+		if isAnyNew {
 			takers = append(takers, heir)
+		}
+		if isAnyGivenUp {
+			ship = fault.Run("ship", "--all", "--deleted")
 		}
 	}
 
@@ -59,26 +65,27 @@ func (s Site) saveStep(ctx context.Context, from *Copy, sole []Chain, known stoc
 		return fault.Text("no remaining target retains them, so ship --all would not send them: " + longer)
 	case expired > 0:
 		return fault.Stepf("%s\nthat leaves out %s, which no remaining target retains: "+longer,
-			s.shipStep(ctx, from, takers), fault.Count(expired, "chain"))
+			s.shipStep(ctx, ship, from, takers), fault.Count(expired, "chain"))
 	}
-	return s.shipStep(ctx, from, takers)
+	return s.shipStep(ctx, ship, from, takers)
 }
 
-// markRetained sets IsRetained in the chains that a target would take, and reports whether any is new.
-func markRetained(ctx context.Context, heir *Copy, sole []Chain, known stock) (isAnyNew bool) {
-	isExpired := expiredIn(ctx, heir, known, nil)
+// markRetained sets IsRetained in the chains that a target would take. It reports whether any is new, and whether a
+// prune has given up one of the new ones there.
+func markRetained(ctx context.Context, heir *Copy, sole []Chain, known stock) (isAnyNew, isAnyGivenUp bool) {
+	verdicts := verdictsIn(ctx, heir, known, nil)
 	for i, c := range sole {
-		if !isExpired[c.Chain] && !c.IsRetained && !c.Last.IsZero() {
+		if v := verdicts[c.Chain]; v.Retention != placement.Expired && !c.IsRetained && !c.Last.IsZero() {
 			sole[i].IsRetained = true
 			isAnyNew = true
+			isAnyGivenUp = isAnyGivenUp || v.Presence == placement.GivenUp
 		}
 	}
-	return isAnyNew
+	return isAnyNew, isAnyGivenUp
 }
 
 // shipStep returns the shipment of the chains of a target to others.
-func (s Site) shipStep(ctx context.Context, from *Copy, to []*Copy) fault.Step {
-	ship := fault.Run("ship", "--all")
+func (s Site) shipStep(ctx context.Context, ship fault.Command, from *Copy, to []*Copy) fault.Step {
 	isDonor := s.IsConfigured && from.ConfiguredIn != ""
 	if !isDonor && from.Dir == "" {
 		return fault.Stepf("to save them, add %s to the targets in the configuration, and retire it with that "+

@@ -201,7 +201,7 @@ func OpenSite(db site.Database, repo backend.Dir, targets site.Copies, to transp
 	s := audit.Site{Repository: repo, Log: to.Log, Copies: []audit.Copy{own}, Reserve: db.Reserve()}
 	for _, target := range targets {
 		c := openCopy(target.Address, to)
-		if target.Kind != site.Remembered { // nobody knows what that one is to have
+		if target.HasPolicy() {
 			c.Policies = sync.OnceValue(target.Policies)
 		}
 		s.Copies = append(s.Copies, c)

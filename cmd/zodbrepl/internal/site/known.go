@@ -11,6 +11,7 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/sys/nodename"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport/encrypted"
@@ -99,6 +100,32 @@ func (d Database) search(k Known) Known {
 		k.Blobs = auditstate.Used{Data: k.Data}.BlobDirectory(ctx)
 	}
 	return k
+}
+
+// NodeOfRecords returns the node name under which this host keeps its records of the command's repository. A path on
+// the command line turns the setting node-name off, and those records would look like another host's.
+func (d Database) NodeOfRecords(limit time.Duration) string {
+	if d.Site.NodeName != "" || d.of.Selected != nil {
+		return d.Site.NodeName
+	}
+	dir := backend.Dir(d.Repository.Local())
+	if owner := d.Owner().Configured; owner.Name != "" || dir == "" {
+		return owner.NodeName
+	}
+
+	// Without a configuration, the log names its writer, and the record beside Data.fs shows if that is this host.
+	ctx := d.Site.Background()
+	name, _ := timeout.Get(ctx, timeout.Limit{Where: dir, After: limit}, func() (string, error) {
+		epochs := repository.ReadLog(dir).Sight(ctx, history.Line{}, hints.Own(ctx, dir).Log).Epochs
+		if n := len(epochs) - 1; n >= 0 && (auditstate.Used{Data: epochs[n].Path}).NodeName(ctx) == epochs[n].Host {
+			return epochs[n].Host, nil
+		}
+		return "", nil
+	}, nil)
+	if host, _ := nodename.Get(ctx); name == host || nodename.Check(name) != nil {
+		return ""
+	}
+	return name
 }
 
 // remembered returns what the hints of a repository say about this host's backups and shipments. data may be "".

@@ -1,7 +1,12 @@
 package site
 
 import (
+	"context"
+
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/placement"
+	"zodbrepl/incremental/copies/siterecord"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/transport"
 )
@@ -39,7 +44,7 @@ func (c Copy) Keep() (retention.Keep, error) {
 // KeepBy is Keep for a general policy. The rules in the URL of the copy take precedence. Those of its URL in the
 // configuration replace the general policy, if there is one.
 func (c Copy) KeepBy(general retention.Keep) (retention.Keep, error) {
-	if general == (retention.Keep{}) {
+	if general == (retention.Keep{}) && c.recalled == (retention.Keep{}) {
 		return transport.KeepOf(c.String())
 	}
 	keep, err := c.keepInURL()
@@ -51,6 +56,9 @@ func (c Copy) KeepBy(general retention.Keep) (retention.Keep, error) {
 
 // keepInURL returns the rules in the URL of the copy, or else in its URL in the configuration.
 func (c Copy) keepInURL() (retention.Keep, error) {
+	if c.recalled != (retention.Keep{}) {
+		return c.recalled, nil
+	}
 	keep, err := transport.KeepOf(c.String())
 	if err != nil || keep != (retention.Keep{}) {
 		return keep, err
@@ -80,4 +88,43 @@ func (c Copy) Policies() (p placement.Policies) {
 		p.OfShip = p.OfPrune
 	}
 	return p
+}
+
+// HasPolicy reports whether this host knows what the copy is to have.
+func (c Copy) HasPolicy() bool { return c.Kind != Remembered || c.recalled != retention.Keep{} }
+
+// WithPolicy returns the copies for which HasPolicy is true.
+func (all Copies) WithPolicy() Copies { return all.where(Copy.HasPolicy) }
+
+// Recall gives each remembered target the policy that it had at its last shipment, so that a prune without the
+// configuration holds the same chains. It leaves out those whose names are no longer valid.
+func (all Copies) Recall(ctx context.Context) Copies {
+	isValid := func(c Copy) bool { return c.Kind != Remembered || transport.CheckTarget(c.String()) == nil }
+	return convert(all.where(isValid), func(c Copy) Copy {
+		if c.Kind == Remembered {
+			c.recalled = c.recall(ctx)
+		}
+		return c
+	})
+}
+
+// recall returns the rules in the URL of the last shipment, or else those that a configuration gave the target. A
+// target that was only ever copied as a whole, like a tape, is owed no later chain.
+func (c Copy) recall(ctx context.Context) retention.Keep {
+	repo := backend.Dir(c.of.Repository.Local())
+	hint := hints.Read(ctx, repo, hints.TargetPrefix+hints.TargetID(c.Name))
+	if hints.IsWholeCopy(hint) {
+		return retention.Keep{}
+	}
+	if options, _ := hints.KeepOptions(hint); options != "" {
+		keep, err := transport.KeepOf("file:///target?" + options)
+		if err != nil { // a later release has written them
+			return retention.Keep{Last: -1}
+		}
+		return keep
+	}
+	if c.of.Configured.Repository.Name != "" { // the configuration no longer has this target
+		return retention.Keep{}
+	}
+	return siterecord.LastPolicy(ctx, repo, c.Name)
 }
