@@ -196,7 +196,6 @@ func (h history) emptyTarget() {
 	lost := h.unmount(directory)
 	h.must(os.RemoveAll(lost.shelf))
 	maps.Copy(h.claims, lost.claims)
-	h.missedExchange = h.standby
 	h.noteHarm(directory)
 	h.work(false)
 	h.pass(day)

@@ -20,6 +20,8 @@ var absences = []ordinary{
 	{"the master changes while a disk is away", func(h history) { h.rotateDisks(true) }},
 	{"the repository is lost", history.loseRepository},
 	{"only the bucket has what a target has missed", history.missSealedChain},
+	{"space is freed while the directory is down", history.freeSpaceInOutage},
+	{"the file of a name is lost before a prune", history.loseName},
 }
 
 // outageLengths lie on both sides of the 32 days after which a target is forgotten, and of keepWithin.
@@ -71,9 +73,6 @@ func (h history) missBackupsInVault() {
 // first backups that it has missed are pruned. Each misses a whole chain with a name.
 func (h history) rotateDisks(changesRoles bool) {
 	away, longTurn := h.unmount(directory), h.IntN(2)
-	h.missedExchange = h.standby
-	const unknownDisk = "the new master does not know the disks, and no copy in use has the chain"
-	var problems []string
 	for turn := range 2 {
 		h.work(true)
 		h.commitAndName()
@@ -91,30 +90,9 @@ func (h history) rotateDisks(changesRoles bool) {
 
 		away = h.mount(directory, away)
 		h.pass(time.Minute)
-		if stamps := h.withoutPlainCopy(h.ledger, h.stores()); changesRoles && stamps != nil {
-			chains := strings.Join(stamps, "|")
-			h.missed[unknownDisk] = h.nameOf(directory) + ".*lost backups of the chain (" + chains + ")"
-		}
-		problems = h.calm()
-	}
-
-	delete(h.missed, unknownDisk)
-	if changesRoles && problems != nil { // the warning of a loss must end by itself
-		h.pass(30 * day)
 		h.calm()
 	}
 	h.dropNames()
-}
-
-// withoutPlainCopy returns the stamps of the chains with a point that none of some copies but the bucket has.
-func (m model) withoutPlainCopy(l ledger, copies []string) (stamps []string) {
-	for _, point := range l.points {
-		if !slices.ContainsFunc(m.holders(point, copies), func(where string) bool { return where != bucket }) {
-			stamp, _, _ := strings.Cut(l.fileOf(point.Content.Full), ".")
-			stamps = append(stamps, stamp)
-		}
-	}
-	return stamps
 }
 
 // loseRepository replaces the master's repository by an empty directory. The targets have its chains.
@@ -141,6 +119,40 @@ func (h history) missSealedChain() {
 		h.observe()
 		h.pruneToNewest(h.master+repository, "--ignore-standbys", "--ignore-damage")
 	})
+}
+
+// freeSpaceInOutage prunes the repository while the directory is down. That target has every chain, and holds none.
+func (h history) freeSpaceInOutage() {
+	h.beginChain()
+	h.change("backup", "--full") // a patch would keep its bases
+	h.pass(time.Minute)
+	h.outage(directory, func() { h.pruneToNewest(h.master + repository) })
+	h.calm()
+}
+
+// loseName removes the file of a name from one copy, when only that name keeps its chain. A prune comes before the
+// next audit.
+func (h history) loseName() {
+	h.commitAndName()
+	h.beginChain()
+	h.change("backup", "--full") // a patch would keep its bases
+	h.pass(time.Minute)
+	h.expireAll()
+
+	where := pick(h, h.master+repository, directory)
+	h.note("LOST: the names of %s", where)
+	for path := range h.files {
+		if strings.HasPrefix(path, where+"names/") && !strings.HasSuffix(path, ".dropped") {
+			h.remove(path)
+		}
+	}
+	h.scan()
+	h.change("prune", "-r", h.address(where, ""), "--keep-within", fmt.Sprintf("%dd", h.keeps(where)/day))
+	h.failForGaps("after a prune", slices.DeleteFunc(h.gaps(), func(g gap) bool {
+		return g.where != where || h.names[g.point.name] == ""
+	}))
+	h.calm()
+	h.dropNames()
 }
 
 // commitAndName makes a backup with a name. A target may be down, so the exit code does not count.

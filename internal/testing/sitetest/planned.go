@@ -109,7 +109,6 @@ func (h history) removeAndAddTarget() {
 
 	h.beginChain()
 	h.retired = ""
-	h.missedExchange = h.standby
 	h.configure()
 	if h.IntN(2) == 0 { // cron is faster than the operator
 		h.work(false)
@@ -270,7 +269,7 @@ func (s *site) requireOnlyNewest(where string) {
 	}
 }
 
-// freeSpace prunes a copy with a shorter policy, once. Neither an audit nor a shipment may bring the chains back.
+// freeSpace prunes a copy with a shorter policy, once. Neither an audit nor ship --all may bring the chains back.
 func (h history) freeSpace() {
 	h.beginChain()
 	h.change("backup", "--full") // a patch would keep its bases
@@ -280,6 +279,7 @@ func (h history) freeSpace() {
 	h.requireNoAlarm("a prune with a shorter policy")
 
 	h.work(false)
+	h.change("ship", "--all")
 	h.calm()
 	h.requireOnlyNewest(where)
 }
@@ -296,7 +296,6 @@ func (h history) removeConfidential(isDiskAway bool) {
 	if isDiskAway {
 		had := h.increments(directory)
 		away = h.unmount(directory)
-		h.missedExchange = h.standby
 		h.work(false)
 		if len(h.missingIn(had, h.stores()...)) > 0 { // both disks seem to be one file system
 			h.missed[onlyAway] = h.nameOf(directory) + ".*lost backups of the chain"

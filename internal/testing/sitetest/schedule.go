@@ -77,8 +77,6 @@ var (
 	allClear       = regexp.MustCompile(`.*msg="a standby follows again".*\n`)
 	// Such blobs only take space, and the operator leaves them.
 	orphans = regexp.MustCompile(`warning: no blob list refers to .*\n`)
-	// A master that returns remembers the disk of its own time, and gives the present one those chains.
-	restored = regexp.MustCompile(`.*msg="lost or damaged files were restored" repository=\S*/directory .*\n`)
 	// That stays true until the chain expires.
 	madeOfDamage = regexp.MustCompile(`warning: (\S+) was made of a damaged Data.fs: .*\n`)
 )
@@ -100,11 +98,6 @@ func (s *site) scheduled(host string, args ...string) {
 func (s *site) requireSilence(job string, code int, printed string) {
 	if s.awaitsAllClear && allClear.MatchString(printed) {
 		printed, s.awaitsAllClear = allClear.ReplaceAllString(printed, ""), false
-	}
-	if s.missedExchange == s.master && restored.MatchString(printed) {
-		printed = restored.ReplaceAllString(printed, "")
-		s.missedExchange = ""
-		s.harmedAt[directory] = append(s.harmedAt[directory], time.Now()) // it counts towards repeated damage
 	}
 	if s.hasOrphans {
 		printed = orphans.ReplaceAllString(printed, "")

@@ -113,7 +113,6 @@ type site struct {
 	expendable      []need   // the harmed files of which isExpendable holds
 	isDisturbed     bool     // since the last time that all was well
 	awaitsAllClear  bool
-	missedExchange  string // the host that was the standby when the directory was last exchanged or emptied
 }
 
 func (p Product) newSite(t *testing.T) *site {
