@@ -26,7 +26,7 @@ import (
 // The log goes last, and that of a backend.Dir in one rename. So a crash leaves, at the point:
 //
 //	in quarantine   after each rename: a log that ends as before, and is refused as before. The next call
-//	                continues in the same subdirectory, unless that has a part of the log, or a file would be replaced
+//	                continues in the same subdirectory, unless that has a part of the log, or a name is taken
 func SetAside(ctx context.Context, p backend.Place) (dir string, err error) {
 	names, err := historyFiles(ctx, p, "")
 	if err != nil || !slices.ContainsFunc(names, func(name string) bool { return !isHint(name) }) {
