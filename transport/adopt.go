@@ -63,7 +63,7 @@ func permits(v history.Verdict) bool {
 // provenance is the evidence that a Data.fs without a state is not that of a replaced master.
 type provenance struct {
 	isUnused    bool // no backup of it is on record
-	isRecovered bool // it is unused, and as recover has written it
+	isRecovered bool // it is unused, and as recover or init has written it
 	isOfEpoch   bool // the newest epoch is open; it is the first, or Data.fs has one of its commits
 }
 
@@ -75,8 +75,7 @@ func (p *past) readProvenance(ctx context.Context, data string, full history.Rec
 	defer closer.Close()
 
 	of.isUnused = auditstate.Used{Data: data}.IsNewHost(ctx, true)
-	_, isSigned := continuity.ReadSignature(f, p.zeros, full.Data.LastRollback())
-	of.isRecovered = of.isUnused && isSigned
+	of.isRecovered = of.isUnused && continuity.IsRecovered(ctx, f, p.zeros, full.Data.LastRollback())
 	if newest := p.sight.Epochs[len(p.sight.Epochs)-1]; newest.Kind.Closes() {
 		return of, nil // the master that this promotion has replaced has the commits of the closed epoch
 	}

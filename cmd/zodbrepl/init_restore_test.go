@@ -61,6 +61,8 @@ func TestARestoreDeposesNoMasterWithoutAPersonsWord(t *testing.T) {
 		h.init("c", 0, options+" --old-master-off"))
 	requireRestored(t, "a/Data.fs", "c/Data.fs")
 
+	require.Contains(t, h.run(3, "backup --config a/etc/z.yaml"), "c was promoted")
+
 	h.init("c", 0, options) // there is nobody to depose
 	requireRestored(t, "a/Data.fs", "c/Data.fs")
 }
@@ -144,6 +146,9 @@ func TestARestoreThatIsKilledStillEndsWithEmptyTransactions(t *testing.T) {
 			requireRestored(t, "out/Data.fs", data)
 			h.run(0, "recover -r TARGET --at latest --no-blobs -o out/shipped.fs")
 			require.True(t, same(t, data, "out/shipped.fs"), "the first backup has them")
+			if c.host != "a" {
+				require.Contains(t, h.run(3, "backup --config a/etc/z.yaml"), "c was promoted")
+			}
 		})
 	}
 }

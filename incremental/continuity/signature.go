@@ -47,16 +47,22 @@ func Signature(size int64, last filestorage.TID, zeros history.Zeros, rollback h
 // zeros, and after no rollback or the given one.
 func ReadSignature(f *filestorage.File, zeros history.Zeros, rollback history.Name) (_ Signed, isSigned bool) {
 	size, _ := f.Size()
-	last, ok, err := f.LastBefore(size)
-	if err != nil || !ok {
-		return Signed{}, false
-	}
 	fi, err := os.Lstat(f.Name())
 	if err != nil {
 		return Signed{}, false
 	}
+	return signatureAt(f, size, fi.ModTime(), zeros, rollback)
+}
 
-	fraction := time.Duration(fi.ModTime().Nanosecond())
+// signatureAt is ReadSignature for the file as it was with a size and a time of modification.
+func signatureAt(f *filestorage.File, size int64, modified time.Time, zeros history.Zeros,
+	rollback history.Name) (_ Signed, isSigned bool) {
+	last, ok, err := f.LastBefore(size)
+	if err != nil || !ok {
+		return Signed{}, false
+	}
+
+	fraction := time.Duration(modified.Nanosecond())
 	for _, rollback := range []history.Name{rollback, {}} {
 		for i, e := range slices.Backward(zeros) {
 			if fraction == Signature(size, last.TID, zeros[:i+1], rollback) {

@@ -5,24 +5,19 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"strconv"
-	"strings"
+	"time"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/continuity"
 	"zodbrepl/internal/sys/durable"
 )
 
 // Pending is the path of a Data.fs that is recovered by one command and made the master by another. A file beside it
 // records that it needs the empty transactions, so that they are not forgotten after a kill. That file is empty until
-// Expire begins, and then has the position at which the recovered state ends.
+// Expire begins, and then has a [continuity.Restoring], by which the first backup still recognises a recovery.
 type Pending string
 
-const (
-	pendingExt = ".zodbrepl-restoring"
-	maxPending = 32
-)
-
-func (p Pending) file() string { return string(p) + pendingExt }
+func (p Pending) file() string { return continuity.RestoringFile(string(p)) }
 
 // Exists reports whether Begin was called, and End was not. In doubt it does.
 func (p Pending) Exists() bool {
@@ -40,8 +35,8 @@ func (p Pending) Begin(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, release()) }()
 
-	if from, ok := p.position(); ok && HasOnlyEmptyEnd(ctx, string(p), from) {
-		if err := truncate(string(p), from); err != nil {
+	if before, ok := p.before(); ok && HasOnlyEmptyEnd(ctx, string(p), before.End) {
+		if err := revert(string(p), before); err != nil {
 			return err
 		}
 	}
@@ -56,46 +51,40 @@ func (p Pending) Expire(ctx context.Context, count int) (err error) {
 	}
 	defer func() { err = errors.Join(err, release()) }()
 
-	from, ok := p.position()
+	before, ok := p.before()
 	if !ok {
-		if from, err = committedEnd(ctx, string(p)); err != nil {
+		if before, err = describe(ctx, string(p)); err != nil {
 			return err
 		}
-		if err := durable.WritePublic(p.file(), []byte(strconv.FormatInt(from, 10)+"\n")); err != nil {
+		if err := before.Write(string(p)); err != nil {
 			return err
 		}
 	}
-	return Expire(ctx, string(p), Options{From: from, Count: count})
+	return Expire(ctx, string(p), Options{From: before.End, Count: count})
 }
 
 // End follows the first backup.
 func (p Pending) End() error { return durable.Remove(p.file()) }
 
-// position returns the recorded position, if a transaction ends there. A server may have packed the file since.
-func (p Pending) position() (from int64, ok bool) {
-	text, _ := durable.ReadFile(p.file(), maxPending)
-	from, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
-	if err != nil {
-		return 0, false
-	}
+// before returns what Expire has recorded, if that still fits the file.
+func (p Pending) before() (_ continuity.Restoring, ok bool) {
 	file, closer, err := filestorage.Open(string(p))
 	if err != nil {
-		return 0, false
+		return continuity.Restoring{}, false
 	}
 	defer closer.Close()
-	_, ok, _ = file.LastBefore(from)
-	return from, ok
+	return continuity.ReadRestoring(file)
 }
 
-// committedEnd returns the position after the last commit. It scans only a file that does not end with one.
-func committedEnd(ctx context.Context, data string) (int64, error) {
+// describe returns the time of a Data.fs, and the end of its commits. It scans only a file that has bytes after them.
+func describe(ctx context.Context, data string) (continuity.Restoring, error) {
 	fi, err := os.Stat(data)
 	if err != nil {
-		return 0, err
+		return continuity.Restoring{}, err
 	}
 	file, closer, err := filestorage.Open(data)
 	if err != nil {
-		return 0, err
+		return continuity.Restoring{}, err
 	}
 	defer closer.Close()
 
@@ -103,14 +92,19 @@ func committedEnd(ctx context.Context, data string) (int64, error) {
 	if last, ok, _ := file.LastBefore(fi.Size()); ok {
 		from = last.Pos
 	}
-	end, err := file.Committed(ctx, from)
-	return end.End, err
+	committed, err := file.Committed(ctx, from)
+	return continuity.Restoring{End: committed.End, Modified: fi.ModTime()}, err
 }
 
-func truncate(data string, size int64) error {
+// revert gives a Data.fs its earlier size, and its earlier time with the signature.
+func revert(data string, to continuity.Restoring) error {
 	f, err := durable.Open(data, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.Truncate(size), f.Sync(), f.Close())
+	if err := errors.Join(f.Truncate(to.End), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	_ = os.Chtimes(data, time.Time{}, to.Modified) // without a signature, the recovery compares the file
+	return nil
 }
