@@ -16,7 +16,7 @@ import (
 	"zodbrepl/restore/restoretest"
 )
 
-// The old master has shipped an increment and a journal, each with a blob, to a target that the promotion did not read.
+// The old master has shipped an increment and a journal, each with a blob, to a target that promote did not read.
 func TestCommitsThatAPromotionHasLeftBehindAreReadByTheirTids(t *testing.T) {
 	for _, kind := range []string{"directory", "encrypted directory", "sftp", "bucket", "encrypted bucket"} {
 		t.Run(kind, func(t *testing.T) {

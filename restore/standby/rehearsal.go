@@ -131,7 +131,7 @@ func (s rehearsal) temporary() (*os.File, error) {
 	if err != nil {
 		return nil, s.state.unwritable(err)
 	}
-	if err := os.Remove(f.Name()); err != nil {
+	if err := durable.Remove(f.Name()); err != nil {
 		f.Close()
 		return nil, s.state.unwritable(err)
 	}

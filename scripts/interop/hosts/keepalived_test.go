@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/restore/restoretest"
 	"zodbrepl/scripts/interop/userspace"
 )
 
@@ -98,6 +99,24 @@ func TestAStandbyKeepsTheAddressWhileItIsPromoted(t *testing.T) {
 	n, run := newNotified(t, dir, standby, share), mkdir(t, dir, "run")
 	require.NoError(t, os.WriteFile(filepath.Join(run, "wish"), []byte("MASTER\n"), 0o644))
 	require.Zero(t, finish(t, exec.Command("flock", filepath.Join(run, "lock"), n.check, "main")).code)
+}
+
+func TestKeepalivedPromotesWithTheCopiesThatItCanRead(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	share, second := mkdir(t, dir, "share"), mkdir(t, dir, "second")
+	master, standby := filepath.Join(dir, "a.fs"), filepath.Join(dir, "b.fs")
+	commit(t, master, 1)
+	good(t, "backup", "-f", master, "-r", share)
+	good(t, "watch", "--once", "--from", share, "--data", standby)
+	commit(t, master, 1)
+	good(t, "backup", "-f", master, "-r", share, "--target", second)
+	require.NoError(t, os.RemoveAll(share))
+
+	said, done := newNotified(t, dir, standby, share, "export ZODBREPL_TARGETS="+second).call(0, "MASTER")
+	require.Contains(t, said, "no repository has the promotion yet")
+	require.Equal(t, "zeo-start backup-start", done)
+	restoretest.RequireExpired(t, restoretest.Read(t, master), restoretest.Read(t, standby))
 }
 
 // Without these capabilities, root is denied as on NFS with root_squash.
