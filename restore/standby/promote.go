@@ -94,7 +94,7 @@ type PromoteResult struct {
 	// Lag is the time, in seconds, from the last transaction here to the last that is known.
 	Lag float64 `json:"behind_seconds"`
 	// Unknown are the other copies that this run could not read.
-	Unknown []UnknownCopy `json:"-"`
+	Unknown []UnknownCopy `json:"unknown_copies,omitempty"`
 	node.PromotionReport
 }
 
