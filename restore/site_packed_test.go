@@ -50,7 +50,7 @@ func TestCheckAdvisesNoRecoveryAfterPacksThatLeaveNoSharedTransaction(t *testing
 		_, err := s.backup(a)
 		require.ErrorContains(t, err, sharesNothing)
 		require.NotContains(t, err.Error(), "holds another database", "that is not known")
-		require.Contains(t, fault.Next(err), "each standby must then rejoin")
+		require.Contains(t, fault.Next(err), "which each standby follows")
 		f := s.onlyFinding(a)
 		require.Contains(t, f.Text, sharesNothing)
 		require.Equal(t, fault.Next(err), f.Next.String())
