@@ -100,7 +100,7 @@ func (o *promoteOptions) Flags() []cli.Flag {
 			"on a master whose successor was lost during a handover: the `DIR` of its own repository"),
 		app.TextFlag(&o.exec, "exec", "", "the shell `COMMAND` that starts the ZEO server, run at the end"),
 		app.TimeFlag(&o.wait, "wait", standby.DefaultWait, "wait at most `TIME` for a running watch to exit"),
-		o.QueueSizeFlag(), o.DryRunFlag(), o.JSONFlag(), o.VerboseFlag(),
+		app.QueueSizeFlag(&o.QueueSize), o.DryRunFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 

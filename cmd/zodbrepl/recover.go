@@ -136,7 +136,7 @@ func (o *recoverOptions) Flags() []cli.Flag {
 			"file system of the repository. They are not read, and damage to a blob then also damages its backup"),
 		o.DryRunFlag(),
 		app.BoolFlag(&o.stdout, "stdout", "write the Data.fs to standard output"),
-		o.QueueSizeFlag(), o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
+		app.QueueSizeFlag(&o.QueueSize), o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
 	)
 }
 

@@ -122,7 +122,7 @@ func (o *watchOptions) Flags() []cli.Flag {
 		app.BoolFlag(&o.noBlobs, "no-blobs", "do not copy blobs: another tool copies them"),
 		app.TimeFlag(&o.blobGrace, "blob-grace", standby.DefaultBlobGrace,
 			"keep a blob for `TIME` after a pack on the master has removed it"),
-		o.QueueSizeFlag(), o.JSONFlag(), o.VerboseFlag(),
+		app.QueueSizeFlag(&o.QueueSize), o.JSONFlag(), o.VerboseFlag(),
 	), o.HTTPFlags("",
 		"serve the status page, /healthz, /role and /metrics at `HOST:PORT`; without HOST on the loopback interface "+
 			"only",

@@ -34,7 +34,7 @@ const maxAhead = time.Hour
 
 // Options are the options of Expire.
 type Options struct {
-	// From is the position at which the history was cut: the end of the last transaction that was recovered or applied.
+	// From is the position at which the history was cut: the end of what was recovered or applied.
 	From int64
 	// Lost is the newest transaction that is known to be gone; 0: none is known.
 	Lost  filestorage.TID

@@ -33,7 +33,7 @@ func ParseQueueSize(text string) int {
 // Obstacle returns why Expire would not reach the clients of the Data.fs at the absolute path data, or nil.
 func Obstacle(data string, setting int) error {
 	servers := zconfig.ConfiguredServers(data)
-	// The pid in the lock file is enough: RunningServer checks it, and a test of the lock can disturb a server's start.
+	// RunningServer checks the pid. A test of the lock itself could disturb the start of a server.
 	if running, ok := zconfig.RunningServer(filestorage.LockPID(data), data); ok {
 		servers = append(servers, running)
 	}
@@ -45,7 +45,8 @@ func Obstacle(data string, setting int) error {
 		}
 		if size := ParseQueueSize(s.QueueSize); size > DefaultQueueSize && size > QueueSize(data, setting) {
 			return fault.New(nil, "%s has invalidation-queue-size %d: %s", s.File, size, effect).
-				Remedy("add the setting \"invalidation-queue-size: %d\" to zodbrepl's configuration on each host", size)
+				Remedy("add the setting \"invalidation-queue-size: %d\" to zodbrepl's configuration on each host",
+					size)
 		}
 	}
 	return nil

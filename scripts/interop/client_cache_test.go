@@ -23,7 +23,8 @@ func newZEOSite(t *testing.T, socket, zeo string) zeoSite {
 	dir := t.TempDir()
 	s := zeoSite{t: t, dir: dir, socket: socket, data: filepath.Join(mkdir(t, dir, "var"), "Data.fs"),
 		conf: filepath.Join(mkdir(t, dir, "etc"), "zeo.conf")}
-	text := fmt.Sprintf("<zeo>\naddress %s\n%s\n</zeo>\n<filestorage 1>\npath %s\n</filestorage>\n", socket, zeo, s.data)
+	text := fmt.Sprintf("<zeo>\naddress %s\n%s\n</zeo>\n<filestorage 1>\npath %s\n</filestorage>\n",
+		socket, zeo, s.data)
 	require.NoError(t, os.WriteFile(s.conf, []byte(text), 0o644))
 	return s
 }
@@ -83,7 +84,8 @@ func TestNoRealClientKeepsShowingALostCommit(t *testing.T) {
 
 			kill := old.serve()
 			require.NoError(t, clients("create").Run())
-			zodbrepl(t, "backup", "-f", old.data, "-r", mkdir(t, old.dir, "repo"), "--target", target, "--name", "good")
+			repo := mkdir(t, old.dir, "repo")
+			zodbrepl(t, "backup", "-f", old.data, "-r", repo, "--target", target, "--name", "good")
 			seeing := clients("see")
 			input, err := seeing.StdinPipe()
 			require.NoError(t, err)

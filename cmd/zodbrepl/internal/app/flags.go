@@ -157,8 +157,8 @@ func (c *Common) JobsFlag() cli.Flag {
 }
 
 // QueueSizeFlag is for the commands that have the setting invalidation-queue-size. See clientcache.QueueSize.
-func (c *Common) QueueSizeFlag() cli.Flag {
-	return IntFlag(&c.QueueSize, "invalidation-queue-size", 0,
+func QueueSizeFlag(size *int) cli.Flag {
+	return IntFlag(size, "invalidation-queue-size", 0,
 		"the `N` of this key in zeo.conf, if that is above 100 and the file is not in the project of Data.fs. After "+
 			"a failover or a rollback, N empty transactions make ZEO clients drop their caches")
 }
