@@ -162,6 +162,9 @@ func (l *locks) extend(ctx context.Context, at s3.Activity, run lockedRun) error
 		return age > -time.Minute && age < limit && p.Head.Epoch == head.Epoch &&
 			(p.Head == run.before || p.Head.Compare(run.before.Name) < 0)
 	}
+	if run.chain != (history.Name{}) && run.chain.Compare(l.Chain) < 0 { // a promotion has left that chain behind
+		l.Chain = run.chain
+	}
 	isOwn := !at.Reused && !run.hasResumed
 	var doubt, err error
 	switch {
