@@ -157,8 +157,10 @@ func (s *shipment) prepare(ctx context.Context) error {
 		if err := s.checkEmpty(ctx); err != nil {
 			return err
 		}
-		if err := s.audit.noteEmptied(ctx, &s.hint, s.newestEpoch(), s.Anew || s.isBegunAnew); err != nil {
-			return err
+		if !s.onlyNewest { // that fills a master's own repository, whose loss the master's own record shows
+			if err := s.audit.noteEmptied(ctx, &s.hint, s.newestEpoch(), s.Anew || s.isBegunAnew); err != nil {
+				return err
+			}
 		}
 		s.hint.Exclusive = "" // it may be another server under the same name
 	}
