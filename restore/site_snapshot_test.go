@@ -138,6 +138,6 @@ func (s *site) besideData(h *siteHost) map[filestorage.TID]bool {
 // requireKept: a copy still has each transaction that it had, unless the master has it too, and so may have packed it.
 func (s *site) requireKept(had, ofMaster, has map[filestorage.TID]bool, what string) {
 	for _, tid := range slices.Sorted(maps.Keys(had)) {
-		require.True(s.t, has[tid] || ofMaster[tid], "%s has dropped transaction %s, which no pack has removed", what, tid)
+		require.True(s.t, has[tid] || ofMaster[tid], "%s has dropped %s, which no pack has removed", what, tid)
 	}
 }

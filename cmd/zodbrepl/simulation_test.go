@@ -145,6 +145,21 @@ func TestASiteSurvivesAnyYear(t *testing.T) {
 	}
 }
 
+// The same as TestASiteSurvivesRareYears, for coincidences with a setback.
+func TestASiteSurvivesRareSetbacks(t *testing.T) {
+	testkit.Long(t, "each year takes seconds")
+	for name, seed := range map[string]uint64{
+		"a repository is filled from a target for the second time": 2,
+		"a former master extends the locks of an earlier chain":    20,
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := simulatedProduct(t)
+			p.Eventful, p.Uneven, p.Patches = true, seed%2 == 1, patchesOfYear(seed)
+			p.History(t, seed)
+		})
+	}
+}
+
 // Each of these years has a rare coincidence. The seeds hold as long as History draws the same events.
 func TestASiteSurvivesRareYears(t *testing.T) {
 	testkit.Long(t, "each year takes seconds")

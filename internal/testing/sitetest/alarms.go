@@ -88,11 +88,11 @@ func (s *site) problems() (all []string) {
 }
 
 // query decodes the JSON of a command.
-func (s *site) query(host string, result any, command string) (code int) {
-	code, printed := s.run(host, command, "--json")
+func (s *site) query(host string, result any, command ...string) (code int) {
+	code, printed := s.run(host, append(command, "--json")...)
 	_, object, _ := strings.Cut(printed, "{")
 	if err := json.NewDecoder(strings.NewReader("{" + object)).Decode(result); err != nil {
-		s.fail("alarms: %s on %s prints no result: %v", command, host, err)
+		s.fail("alarms: %s on %s prints no result: %v", command[0], host, err)
 	}
 	return code
 }

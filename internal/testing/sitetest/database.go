@@ -77,6 +77,8 @@ func (d database) commit(blobs ...uint64) database {
 	return append(slices.Clip(d), t)
 }
 
+func (d database) lastTID() string { return fmt.Sprintf("%016x", d[len(d)-1].tid) }
+
 // queueSize is the number of transactions that ZEO remembers for its clients.
 const queueSize = 100
 
@@ -186,4 +188,27 @@ func (d database) files() map[string]string {
 	all := d.blobs(liveBlob)
 	all["Data.fs"] = d.bytes()
 	return all
+}
+
+// payloads returns the texts of all commits and blobs.
+func (d database) payloads() map[string]bool {
+	all := map[string]bool{}
+	for _, content := range d.files() {
+		for _, p := range payloads.FindAllString(content, -1) {
+			all[p] = true
+		}
+	}
+	return all
+}
+
+// beyond returns the payloads that another state does not have.
+func (d database) beyond(other database) (only []string) {
+	shared := other.payloads()
+	for p := range d.payloads() {
+		if !shared[p] {
+			only = append(only, p)
+		}
+	}
+	slices.Sort(only)
+	return only
 }

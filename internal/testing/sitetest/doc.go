@@ -10,6 +10,8 @@
 //	truth      after the promised time, check is OK only if every copy recovers exactly what it claims
 //	silence    without harm, check is OK and the scheduled commands print nothing
 //	last copy  no command destroys the last copy of a retained commit or blob, or replaces a good file
+//	newest     promote and recover --in-place end as their dry run says; promote, with the newest readable commit
+//	ready      a standby that passes check and takes a handover can back up
 //	steps      typing the first suggested step, repeatedly, reaches OK if the data exists somewhere
 //	reserve    healing, older chains and drills leave min-free, the next full backup and, beside Data.fs, a pack
 //	alarms     after two calm days, each problem of check has a cause, and each expired chain is gone or has a hold

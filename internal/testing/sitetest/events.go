@@ -81,27 +81,7 @@ func (s *site) outage(of string, during func()) {
 }
 
 // failover promotes the standby. The commits that it does not have must survive the rejoin of the old master.
-func (s *site) failover() {
-	s.note("FAILOVER")
-	defer func(was bool) { s.isDisturbed = was }(s.isDisturbed)
-	s.isDisturbed = true
-	s.mustRun(s.standby, "promote")
-	s.master, s.standby = s.standby, s.master
-	s.observe()
-	shipped := s.increments(directory)
-	db, err := s.states[shipped[len(shipped)-1].Content.EndHash].withEmptyEnd(s.read(s.master + live + "Data.fs"))
-	if err != nil {
-		s.fail("truth: the promoted Data.fs must have the state that was shipped to it, but %v", err)
-	}
-	s.become(db)
-	time.Sleep(time.Minute)
-	s.commit()
-	s.scheduled(s.master, "backup")
-	s.mustRun(s.standby, "rejoin")
-	s.scheduled(s.standby, "watch", "--once")
-	s.observe()
-	s.pass(time.Minute)
-}
+func (s *site) failover() { failover{site: s}.run() }
 
 func (s *site) handover() {
 	s.note("HANDOVER")

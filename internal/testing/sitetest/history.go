@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// History lives through a year with three episodes, and perhaps an ordinary event. The seed determines the events, but
-// not the order of a command's goroutines.
+// History lives through a year with three episodes, and perhaps an ordinary event and a setback. The seed determines
+// the events, but not the order of a command's goroutines.
 func (p Product) History(t *testing.T, seed uint64) {
 	h := history{p.newSite(t), rand.New(rand.NewPCG(seed, 0))}
 	h.simulate(t, beginning, func() {
@@ -28,15 +28,20 @@ func (p Product) History(t *testing.T, seed uint64) {
 		h.randomWork()
 		first := h.between(10*day, 170*day)
 		second := h.between(max(first, 170*day), first+180*day)
-		// The ordinary event has numbers of its own, so it does not change the episodes of a seed.
+		// The ordinary event and the setback have numbers of their own, so they do not change the episodes of a seed.
 		other := history{h.site, rand.New(rand.NewPCG(seed, 1))}
 		eventful := other.IntN(3)
+		third := history{h.site, rand.New(rand.NewPCG(seed, 2))}
+		setBack := third.IntN(3)
 		for i, at := range []time.Duration{first, second, 365 * day} {
 			h.quietUntil(beginning.Add(at))
 			h.episode()
 			if p.Eventful && i == eventful {
 				other.meet(pick(other, pick(other, ordinaries, ordinaries, absences)...))
 				other.meterDay(func() { other.work(false) })
+			}
+			if p.Eventful && i == setBack {
+				third.meet(pick(third, setbacks...))
 			}
 		}
 		if h.IntN(4) == 0 {

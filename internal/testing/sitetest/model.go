@@ -72,7 +72,7 @@ var (
 
 // observe takes note of what commands have done.
 func (s *site) observe() {
-	before, was, gaps := stock(s.files), s.files, s.gaps()
+	was, gaps := s.files, s.gaps()
 	s.scan()
 	maps.DeleteFunc(s.claims, func(_ string, c claim) bool { return s.hasGivenWay(c) })
 	for _, c := range s.claims {
@@ -83,11 +83,8 @@ func (s *site) observe() {
 			}
 		}
 	}
-	after := stock(s.files)
-	for p := range before {
-		if !after[p] && s.retained[p].After(time.Now()) {
-			s.fail("last copy: no file has %s any more", p)
-		}
+	if lost := s.lostBetween(was, s.files); lost != nil {
+		s.fail("last copy: no file has %s any more", lost)
 	}
 	for _, path := range slices.Sorted(maps.Keys(s.files)) { // the repositories first, which have the whole files
 		if _, isKnown := s.claims[path]; !isKnown && strings.Contains(path, "/log/") {
@@ -182,6 +179,17 @@ func (s *site) requireSources(was map[string]file) {
 			s.fail("last copy: %s is %s, and its source was removed", n.path(), s.harmOf(n))
 		}
 	}
+}
+
+// lostBetween returns the retained payloads that some file had, and that none has now.
+func (m model) lostBetween(was, now map[string]file) (lost []string) {
+	left := stock(now)
+	for p := range stock(was) {
+		if !left[p] && m.retained[p].After(time.Now()) {
+			lost = append(lost, p)
+		}
+	}
+	return lost
 }
 
 // stock returns the payloads that some file has.

@@ -75,6 +75,8 @@ func (s *site) pass(d time.Duration) {
 var (
 	standbyWarning = regexp.MustCompile(`msg="(a standby lags|(a standby|the former master) does not follow)`)
 	allClear       = regexp.MustCompile(`.*msg="a standby follows again".*\n`)
+	// A standby says once where it has saved the undone transactions.
+	followedRollback = regexp.MustCompile(`.*msg="followed a rollback of the master, and saved .*\n`)
 	// Such blobs only take space, and the operator leaves them.
 	orphans = regexp.MustCompile(`warning: no blob list refers to .*\n`)
 	// That stays true until the chain expires.
@@ -98,6 +100,10 @@ func (s *site) scheduled(host string, args ...string) {
 func (s *site) requireSilence(job string, code int, printed string) {
 	if s.awaitsAllClear && allClear.MatchString(printed) {
 		printed, s.awaitsAllClear = allClear.ReplaceAllString(printed, ""), false
+	}
+	if s.awaitsRollback && job == "watch" {
+		printed = followedRollback.ReplaceAllString(printed, "")
+		s.awaitsRollback = false
 	}
 	if s.hasOrphans {
 		printed = orphans.ReplaceAllString(printed, "")

@@ -30,7 +30,7 @@ type Product struct {
 	Formats string
 	// Uneven: in a History, one copy retains its backups for longer than the others.
 	Uneven bool
-	// Eventful: a History also has one of the ordinary events.
+	// Eventful: a History also has one of the ordinary events, and one of the setbacks.
 	Eventful bool
 	Small    bool // the site has no bucket and no standby, so no copy outvotes another
 	// Packed: before a single harm the database was packed, and unless the site is Small, its standby was promoted.
@@ -113,6 +113,7 @@ type site struct {
 	expendable      []need   // the harmed files of which isExpendable holds
 	isDisturbed     bool     // since the last time that all was well
 	awaitsAllClear  bool
+	awaitsRollback  bool // the standby has yet to report that it has followed one
 }
 
 func (p Product) newSite(t *testing.T) *site {
