@@ -79,6 +79,22 @@ func TestLocksAreExtendedOnceAWeek(t *testing.T) {
 	require.Empty(t, m.extendedBy(s, to))
 }
 
+// The hint of a former master may have a full backup that a promotion has left behind.
+func TestLocksCoverTheNewestChainIfTheHintHasALaterOne(t *testing.T) {
+	m := newMaster(t)
+	s, to := lockedBucket(t)
+	to += "&lock=35d"
+	m.backup()
+	m.extendedBy(s, to)
+
+	name := hints.LocksPrefix + hashOf(TargetName(to))
+	h := hints.Read(t.Context(), m.repo, name)
+	h.Locks.Chain.Number += 5
+	require.NoError(t, hints.Write(t.Context(), m.repo, name, h))
+	m.ageLocks(to, 7)
+	require.Contains(t, m.extendedBy(s, to), "site/"+m.increments()[0].File)
+}
+
 func TestLocksThatFailHoldNothingBackAndAreContinued(t *testing.T) {
 	m := newMaster(t)
 	s, to := lockedBucket(t)

@@ -145,19 +145,14 @@ func TestASiteSurvivesAnyYear(t *testing.T) {
 	}
 }
 
-// The same as TestASiteSurvivesRareYears, for coincidences with a setback.
-func TestASiteSurvivesRareSetbacks(t *testing.T) {
-	testkit.Long(t, "each year takes seconds")
-	for name, seed := range map[string]uint64{
-		"a repository is filled from a target for the second time": 2,
-		"a former master extends the locks of an earlier chain":    20,
-	} {
-		t.Run(name, func(t *testing.T) {
-			p := simulatedProduct(t)
-			p.Eventful, p.Uneven, p.Patches = true, seed%2 == 1, patchesOfYear(seed)
-			p.History(t, seed)
-		})
-	}
+// In this year, a master fills its repository from a target, and again after rejoin has set it aside. The seed holds
+// as long as History draws the same events.
+func TestASiteRefillsARepositoryTwice(t *testing.T) {
+	testkit.Long(t, "a year takes seconds")
+	const seed = 2
+	p := simulatedProduct(t)
+	p.Eventful, p.Patches = true, patchesOfYear(seed)
+	p.History(t, seed)
 }
 
 // Each of these years has a rare coincidence. The seeds hold as long as History draws the same events.
