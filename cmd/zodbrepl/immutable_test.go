@@ -16,6 +16,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/internal/testing/s3test"
+	"zodbrepl/restore/restoretest"
 )
 
 // newImmutable returns a site whose bucket has object lock, and the policy of docs/immutable.md. WRITE, READ and PRUNE
@@ -156,6 +157,8 @@ func TestImmutablePolicyAllowsAllWork(t *testing.T) {
 			s.run(0, "promote B --node-name b")
 			require.NotRegexp(t, "(?i)warn|not recorded", s.printed.String())
 			s.run(0, "backup B -r b/repo --target WRITE --node-name b")
+			restoretest.RequireExpired(t, s.read(s.data), s.read("b/Data.fs"))
+			s.data = "b/Data.fs"
 			s.requireRecovered("-r READ")
 		})
 	}

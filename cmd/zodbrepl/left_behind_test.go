@@ -4,14 +4,17 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/restore/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
 )
@@ -35,6 +38,7 @@ func TestCommitsThatAPromotionHasLeftBehindAreReadByTheirTids(t *testing.T) {
 			s.untilShipped()
 			live.stop(t, syscall.SIGKILL)
 
+			s.untilNextStamp()
 			const onB = " B -r b/repo --target READ --node-name b"
 			live = s.start("backup --live" + onB)
 			until(t, "the old master's journal is set aside", func() bool {
@@ -64,6 +68,15 @@ func TestCommitsThatAPromotionHasLeftBehindAreReadByTheirTids(t *testing.T) {
 				"add --discard")
 		})
 	}
+}
+
+// untilNextStamp waits until the clock has passed the name of the old master's last increment. A bucket cannot rename
+// that, so the new master's first increment must have another name.
+func (s *contentSite) untilNextStamp() {
+	increments, err := filepath.Glob("repo/*.deltafsz")
+	require.NoError(s.t, err)
+	last := repository.StampOf(filepath.Base(slices.Max(increments))).Time()
+	until(s.t, "a new second has begun", func() bool { return time.Since(last) >= time.Second })
 }
 
 type addedFile struct {

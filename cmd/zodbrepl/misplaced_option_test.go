@@ -16,7 +16,7 @@ func TestNobodyIsAdvisedToCreateADirectoryWithAnOptionInItsName(t *testing.T) {
 		return stderr
 	}
 
-	for _, target := range []string{dir + "/zodb?limit-rate=2M", dir + "/zodb?keep-last=3&patience=1m",
+	for _, target := range []string{dir + "/zodb?limit-rate=2M", dir + "/zodb?patience=1m&limit-rate=2M",
 		"file://" + dir + "/zodb&limit-rate=2M", p.url() + "/zodb&patience=1m"} {
 		said := advice(target)
 		require.NotContains(t, said, "mkdir", target)
@@ -27,7 +27,10 @@ func TestNobodyIsAdvisedToCreateADirectoryWithAnOptionInItsName(t *testing.T) {
 		require.Contains(t, advice(target), "mkdir -p", target)
 	}
 
-	_, said := p.run(1, "init", writeZEOConf(t, dir, dir+"/Data.fs"), "-r", "new", "-o", "z.yaml",
+	_, said := p.run(2, "backup", "-f", dir+"/Data.fs", "-r", t.TempDir(), "--target", dir+"/zodb?keep-last=3")
+	require.Contains(t, said, "file:///path?keep-last=3")
+
+	_, said = p.run(1, "init", writeZEOConf(t, dir, dir+"/Data.fs"), "-r", "new", "-o", "z.yaml",
 		"--target", dir+"/zodb?limit-rate=2M")
 	require.NotContains(t, said, "create it")
 	require.Contains(t, said, "file:///path?name=value")

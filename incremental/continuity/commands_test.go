@@ -3,6 +3,7 @@ package continuity_test
 import (
 	"encoding/binary"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -249,11 +250,10 @@ func TestAllCommandsGiveTheSameAnswer(t *testing.T) {
 			}
 			s.Ship()
 			_, err = s.Watch()
-			if isRefused {
-				require.ErrorIs(t, err, fault.Diverged)
-			} else {
-				require.NoError(t, err)
-			}
+			require.NoError(t, err)
+			saved, err := filepath.Glob(s.Data + ".diverged-*.txt")
+			require.NoError(t, err)
+			require.Equal(t, isRefused, len(saved) == 1, "the standby saves what a recorded rollback has undone")
 		}
 		t.Run(c.name, func(t *testing.T) { synctest.Test(t, test) }) // in which no command has to wait
 	}
