@@ -153,12 +153,13 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 	isUnusual := !out.JSON && render.IsUnusualPromotion(res)
 	for _, f := range finding.Open(ctx, p.Data, nil).All() {
 		isInReport := f.Kind == finding.AbandonedTransactions && isUnusual && res.Unapplied > 0
+		next := fault.NextStep(f.Err()).Map(o.Advisor().Complete).String()
 		if isInReport {
-			rescue = fault.Next(f.Err())
+			rescue = next
 		}
 		// Without a terminal nobody may read the report, and the warning becomes a notification.
 		if !f.Kind.IsWarning() && !(isInReport && ui.IsTerminal(out.Stderr)) {
-			p.Log.Warn(known, "err", f.Err(), "next", fault.Next(f.Err()))
+			p.Log.Warn(known, "err", f.Err(), "next", next)
 		}
 	}
 	return res, cmp.Or(err, out.Report(res, func(w io.Writer) {
