@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -314,6 +315,33 @@ var trials = map[string]func(s *site) trial{
 	"rejoin moves Data.fs away": func(s *site) trial {
 		own := s.failOver(true)
 		return trial{line: rejoin, loss: func(int) error { return s.keeps("a", own) }}
+	},
+	"rejoin sets a stale repository aside": func(s *site) trial {
+		s.begin(backup)
+		snapshot := func(from, to string) {
+			require.NoError(s.t, os.RemoveAll(s.path(to)))
+			require.NoError(s.t, os.CopyFS(s.path(to), os.DirFS(s.path(from))))
+		}
+		snapshot("a", "a.snapshot")
+		snapshot("repo", "repo.snapshot")
+		s.commit("a")
+		s.run(backup, ship, watch, promote, backupB)
+		snapshot("a.snapshot", "a")
+		snapshot("repo.snapshot", "repo")
+		own := s.store("a", 2)
+		s.run(backup)
+		backups := func(pattern string) int {
+			found, _ := filepath.Glob(s.path(pattern))
+			return len(found)
+		}
+		return trial{line: "ZODBREPL_DATA=$SITE/a/Data.fs ZODBREPL_REPOSITORY=$SITE/repo " + rejoin,
+			isDone: func() bool { return backups("repo/quarantine-*/*fs") == 2 },
+			loss: func(int) error {
+				if n := backups("repo/*fs") + backups("repo/quarantine-*/*fs"); n != 2 {
+					return fmt.Errorf("%d of 2 stale backups are left", n)
+				}
+				return s.keeps("a", own)
+			}}
 	},
 	"promote abandons the share": func(s *site) trial {
 		s.begin(backup, ship, watch)
