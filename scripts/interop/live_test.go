@@ -138,6 +138,21 @@ func client(t *testing.T, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
+// lastWork returns the last transaction of a Data.fs before the empty ones at its end.
+func lastWork(t *testing.T, data string) (last filestorage.TID) {
+	t.Helper()
+	f, closer, err := filestorage.Open(data)
+	require.NoError(t, err)
+	defer closer.Close()
+	for txn, err := range f.Transactions(filestorage.MagicSize) {
+		require.NoError(t, err)
+		if !txn.IsEmpty() {
+			last = txn.TID
+		}
+	}
+	return last
+}
+
 // tidsOf returns the tids of all transactions of a Data.fs.
 func tidsOf(t *testing.T, data string) map[filestorage.TID]bool {
 	t.Helper()
@@ -344,7 +359,8 @@ func TestALiveMaster(t *testing.T) {
 	require.NoError(t, <-w.done, "watch gave way: %s", w.errs)
 
 	last, objects, _ := strings.Cut(client(t, "read", socket2), " ")
-	require.Equal(t, promotion.LastTID.String(), last, "the new master begins where promote says")
+	require.Greater(t, last, promotion.LastTID.String(), "that of the last empty transaction")
+	require.Equal(t, promotion.LastTID, lastWork(t, standby), "the new master begins where promote says")
 	require.NotEqual(t, "1", objects)
 	here := tidsOf(t, standby)
 	lost := 0

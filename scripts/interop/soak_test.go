@@ -223,9 +223,7 @@ func (s *soak) check() {
 func (s *soak) has(standby string) (reached filestorage.TID) {
 	s.t.Helper()
 	there, packed := tidsOf(s.t, standby), lastPacked(s.t, standby)
-	for tid := range there {
-		reached = max(reached, tid)
-	}
+	reached = lastWork(s.t, standby)
 	acked := slices.Clone(s.acked)
 	for _, w := range s.writers {
 		w.mu.Lock()

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures/fixturetest"
+	"zodbrepl/restore/restoretest"
 )
 
 // watching is zodbrepl watch as a daemon.
@@ -152,8 +153,11 @@ func TestAStandbyBesideZODB(t *testing.T) {
 		sameBytes(t, want, standby, "watch goes on afterwards")
 		want = grow("plain", "big") // for promote to take in
 		zodbrepl(t, "promote", "--data", standby, "--from", share)
-		sameBytes(t, want, standby, "promoted")
-		sameObjects(t, p, data, standby)
+		restoretest.RequireExpired(t, want, restoretest.Read(t, standby))
+		master, promoted := p.do("load", call{"data": data}), p.do("load", call{"data": standby})
+		require.Equal(t, 1, promoted.UsedIndex, "ZODB takes our index")
+		require.Equal(t, master.End, promoted.Start, "ZODB scans only the empty transactions")
+		require.Equal(t, master.Digest, promoted.Digest)
 		p.grow(standby, "plain", "undo") // and it is a database like any other
 		require.Equal(t, true, p.do("fstest", call{"data": standby}).OK)
 	})

@@ -17,6 +17,7 @@ import (
 
 	"zodbrepl/internal/testing/sshtest"
 	"zodbrepl/internal/testing/testkit"
+	"zodbrepl/restore/restoretest"
 )
 
 // published lets the account read what the master's backups write, as a member of the repository's group.
@@ -92,7 +93,7 @@ func TestAStandbyPullsWithAReadOnlyAccount(t *testing.T) {
 	promoted := try(t, h, "promote", "--data", data, "--from", from)
 	require.Zero(t, promoted.code, promoted.stderr)
 	require.Zero(t, watch.wait().code, "watch ends when its node is promoted")
-	require.True(t, sameFile(m.data, data), "what had arrived was applied")
+	restoretest.RequireExpired(t, restoretest.Read(t, m.data), restoretest.Read(t, data)) // all that had arrived
 	for name, content := range before {
 		if filepath.Ext(name) == ".dat" {
 			continue // the backups have added to it
