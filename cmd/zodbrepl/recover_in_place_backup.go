@@ -146,28 +146,31 @@ func (p *inPlace) expireCaches(ctx context.Context) error {
 	return clientcache.Expire(ctx, p.output, o)
 }
 
-// recordOnly finishes the run that has replaced a Data.fs which is in use. The new commits stay.
-func (p *inPlace) recordOnly(ctx context.Context) (any, error) {
-	seen, err := p.locate(ctx, true)
-	if err != nil {
-		return nil, err
-	}
-	p.out.Logger().Warn("Data.fs is recovered already, and keeps the commits that were made since", "data", p.output)
-
-	doc := inPlaceDocument{RecoverResult: seen.RecoverResult, IsRollback: true}
-	doc.DryRun = false
+// recordOnly finishes the run that has replaced a Data.fs which is in use. The new commits stay, so it never succeeds.
+func (p *inPlace) recordOnly(ctx context.Context) error {
 	if ahead := p.findAhead(ctx); ahead != nil {
 		p.stale = &staleHost{Ahead: *ahead}
 	}
 	if readPendingRollback(ctx, p.output) == nil {
 		if err := p.settle(ctx, true); err != nil {
-			return doc, err
+			return err
 		}
 	}
-	if err := p.record(ctx, doc); err != nil {
-		return doc, err
+	if err := p.record(ctx, inPlaceDocument{IsRollback: true}); err != nil {
+		p.out.Logger().Warn("Data.fs is recovered already, and keeps the commits that were made since", "data",
+			p.output)
+		return err
 	}
-	return doc, p.report(ctx, doc)
+	return p.inUse().Keeping("that recovery is finished now, and these commits are kept and backed up").
+		Remedy("to go on with them, start ZEO\nto undo them all: %s\n"+
+			"for the recovery point that --at means now, run this command again",
+			fault.Run("recover", "--at", p.intent.Exact))
+}
+
+// inUse is the refusal to guess whether the command means the interrupted recovery or a new one.
+func (p *inPlace) inUse() *fault.Error {
+	return fault.New(fault.Refused, "an interrupted run has recovered %s to %s, and it has commits that were made "+
+		"since", p.output, p.intent.Exact)
 }
 
 // record backs up the recovered Data.fs, and ships that.
@@ -182,10 +185,11 @@ func (p *inPlace) record(ctx context.Context, doc inPlaceDocument) error {
 	b.expectsFull = b.expectsFull || doc.IsRollback
 
 	backup, err := b.backUpAndShip(ctx, incremental.DueFull{})
+	p.isDone = err == nil || !live.IsFinal(err) && ctx.Err() == nil
 	switch {
 	case err == nil:
 		return nil
-	case live.IsFinal(err) || ctx.Err() != nil:
+	case !p.isDone:
 		return fault.New(nil, "%s is recovered, but its backup has failed", p.output).Because(err).
 			Keeping("the earlier backups are unchanged").
 			Remedy("keep ZEO stopped, fix the cause, and run this command again\n%s", fault.NextStep(err))

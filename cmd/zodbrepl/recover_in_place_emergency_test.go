@@ -79,7 +79,7 @@ func TestTheNextBackupRecordsARollbackThatTheRepositoryCouldNotTake(t *testing.T
 			}
 			s.upload(12, "while the repository is unwritable")
 			own := s.read(s.data)
-			require.Contains(t, s.runUnwritable(kind, 1, s.undo()), "keeps the commits that were made since")
+			require.Contains(t, s.runUnwritable(kind, 5, s.undo()), "--discard")
 
 			s.run(0, "backup")
 			testkit.RequireSame(t, own, s.read(s.data))
@@ -106,8 +106,8 @@ func TestDiscardKeepsTheUnsavedCommitsBeforeTheRecoveryPoint(t *testing.T) {
 
 	const line = "recover --in-place --at before:latest"
 	require.Contains(t, s.runUnwritable("full", 5, line), "no backup has them")
-	for range 2 {
-		s.runUnwritable("full", 1, line+" --discard")
+	for _, code := range []int{1, 3} {
+		s.runUnwritable("full", code, line+" --discard")
 		requireExpired(t, good, s.data)
 	}
 	require.Equal(t, blobs, blobsIn(t, s.blobs))
@@ -153,8 +153,8 @@ func TestARepeatedRecoveryInPlaceChangesNothing(t *testing.T) {
 	s := newBadDay(t, "directory")
 	s.run(0, s.undo())
 	done, stored := s.read(s.data), s.stored(`log/`)
-	for _, at := range []string{s.good.String(), "latest", "before:latest"} {
-		s.run(0, "recover --in-place --at "+at)
+	for at, code := range map[string]int{s.good.String(): 0, "latest": 0, "before:latest": 3} {
+		s.run(code, "recover --in-place --at "+at)
 		testkit.RequireSame(t, done, s.read(s.data))
 		require.Equal(t, stored, s.stored(`log/`), at)
 	}

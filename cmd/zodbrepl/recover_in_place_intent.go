@@ -28,8 +28,8 @@ const (
 	releasedIntent = "findings/rollback.notice"
 )
 
-// intent is the record of a recovery in place that has not ended. It is beside Data.fs, and only the next run of that
-// command reads it.
+// intent is the record of a recovery in place that has not ended. It is beside Data.fs, for the next run of that
+// command. It lapses when a commit after its horizon is backed up.
 type intent struct {
 	Format int       `json:"format"`
 	Begun  time.Time `json:"announced_at"`
@@ -92,6 +92,18 @@ func removeIntent(ctx context.Context, data string, repo backend.Dir) error {
 	return durable.Remove(data + intentExt)
 }
 
+// removeLapsedIntent follows an increment. Data.fs and the repository, which show the lapse, may be lost later.
+func (b *backup) removeLapsedIntent(ctx context.Context) {
+	n, ok, _ := readIntent(ctx, b.Data, b.base.Repository) // no recovery uses one that cannot be read
+	if !ok || b.isInPlace || lastWork(ctx, b.Data) <= n.Horizon {
+		return
+	}
+	if err := removeIntent(ctx, b.Data, b.base.Repository); err != nil {
+		b.base.Log.Warn("cannot remove the record of an earlier recovery", "file", b.Data+intentExt, "err", err,
+			"next", "remove that file")
+	}
+}
+
 // takeOverIntent continues an interrupted run, unless the site has gone on without the rollback. With the same --at it
 // takes the recovery point too: that run alone knows what "2 hours ago" or before:latest meant.
 func (p *inPlace) takeOverIntent(ctx context.Context) {
@@ -100,6 +112,10 @@ func (p *inPlace) takeOverIntent(ctx context.Context) {
 		p.out.Logger().Warn("the record of an interrupted recovery is not used", "err", err)
 	}
 	if !ok {
+		return
+	}
+
+	if p.lastSaved(ctx) > n.Horizon && !p.hasSaved(ctx) { // the site has gone on, and has lost Data.fs since
 		return
 	}
 
@@ -116,6 +132,9 @@ func (p *inPlace) takeOverIntent(ctx context.Context) {
 	p.isUnfinished = true
 	p.wasInterrupted = true
 	p.intent = n
+	if n.Given != p.at { // this run may undo the empty transactions of that one
+		p.intent.Horizon = max(n.Horizon, newIntent(ctx, p.output).Horizon)
+	}
 	if !isSameCommand {
 		p.intent.Exact = ""
 		p.intent.IsLatest = false

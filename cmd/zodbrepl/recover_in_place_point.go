@@ -27,6 +27,9 @@ type foresight struct {
 // locate is a dry run of the recovery, and turns before:latest into a tid. mayBeUnsaved admits a recovery point among
 // the commits that are not backed up.
 func (p *inPlace) locate(ctx context.Context, mayBeUnsaved bool) (foresight, error) {
+	if err := p.refuseEmptyLatest(ctx); err != nil {
+		return foresight{}, err
+	}
 	if mayBeUnsaved {
 		if res, ok := p.locateUnsaved(ctx); ok {
 			return foresight{res, true}, nil
@@ -46,6 +49,23 @@ func (p *inPlace) locate(ctx context.Context, mayBeUnsaved bool) (foresight, err
 		p.point = &at
 	}
 	return foresight{RecoverResult: res}, err
+}
+
+// refuseEmptyLatest refuses a before:latest that would undo no work. To pass over the empty transactions would let each
+// repetition of a rollback undo one more commit.
+func (p *inPlace) refuseEmptyLatest(ctx context.Context) error {
+	if !p.point.Latest || !p.point.Before {
+		return nil
+	}
+	last, _ := lastOf(ctx, p.output) // 0 after an error
+	work := lastWork(ctx, p.output)
+	if work == 0 || work >= last {
+		return nil
+	}
+	return fault.New(fault.Refused, "before:latest would undo no work: %s ends with empty transactions, as after a "+
+		"promotion or a recovery", p.output).Keeping("Data.fs is unchanged").
+		Remedy("to undo the last commit that stores an object, of %s: %s", fault.Time(work.Time()),
+			fault.Run("recover", "--at", moment.Value{TID: work, Before: true}.String()))
 }
 
 // locateInBackups refuses to give this host the Data.fs of another master.

@@ -39,7 +39,8 @@ func runSeveralInPlace(ctx context.Context, r *app.Request) error {
 			return p.run(ctx)
 		})(ctx, r)
 	}
-	if err != nil && slices.ContainsFunc(all, func(p *inPlace) bool { return p.isUnfinished }) {
+	if err != nil && slices.ContainsFunc(all, func(p *inPlace) bool { return p.isUnfinished }) &&
+		slices.ContainsFunc(all, func(p *inPlace) bool { return !p.isDone }) {
 		return err
 	}
 

@@ -135,7 +135,8 @@ func TestTheSameCommandKeepsTheCommitsOfAServerThatStartedAfterAnInterruption(t 
 	own := s.read(s.data)
 	s.run(5, "backup")
 
-	require.Contains(t, s.run(0, s.undo()), "keeps the commits that were made since")
+	s.run(3, s.undo()+" --dry-run")
+	require.Contains(t, s.run(3, s.undo()), "has commits that were made since")
 	requireExpired(t, own, s.data)
 	s.requireRecovered("-r READ")
 	require.NoFileExists(t, s.data+intentExt)

@@ -5,6 +5,8 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/durable"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/rejoin"
 )
@@ -21,7 +23,18 @@ func (o *rejoinOptions) runInTurn(ctx context.Context, r rejoin.Options) (res re
 	if err == nil {
 		err = o.keepKey(ctx, r.Log) // before the service resumes
 	}
+	if err == nil && !o.DryRun {
+		err = forgetRecovery(o.Data)
+	}
 	return res, err
+}
+
+// forgetRecovery removes the records of a recovery in place, which would apply again after a promotion.
+func forgetRecovery(data string) error {
+	if err := durable.Remove(data+intentExt, data+pendingExt); err != nil {
+		return fault.Unwritable(data+intentExt, err, "run this command again")
+	}
+	return nil
 }
 
 // pauseService makes the service release ZODB's lock, where that helps. Otherwise rejoin refuses the holder.
