@@ -72,3 +72,15 @@ func TestARecoveryInPlaceDoesNotTakeAnEmptyTransactionForTheLatest(t *testing.T)
 	s.run(0, stepIn(t, refusal, "recover [^\n]*before:"+s.last.String()))
 	requireExpired(t, s.goodData, s.data)
 }
+
+func TestCheckAdvisesABackupAfterAnUnrecordedRecoveryInPlace(t *testing.T) {
+	s := newBadDay(t, "directory")
+	s.run(0, "backup")
+	s.runUnwritable("read-only", 1, s.undo())
+	s.upload(12, "since the rollback")
+	report := s.run(2, "check")
+	require.Contains(t, report, "is not recorded yet")
+	require.NotRegexp(t, "--replaced|replaced or rolled back", report)
+	s.run(0, "backup")
+	s.run(0, "check")
+}

@@ -118,9 +118,14 @@ func (s *Status) findApart(ctx context.Context, f *filestorage.File) error {
 			continue
 		}
 		if wentBack.Name == "" && !c.Standby {
-			if wentBack = conditionOf(apart); v.Relation == continuity.RolledBack && !has {
+			if s.pending && v.Relation == continuity.RolledBack {
+				apart = fault.New(repository.ErrWentBack, "the rollback of %s by recover --in-place is not recorded "+
+					"yet in %s: the standbys have the undone work", s.Data, c.Where).
+					Remedy("record it: %s", fault.Run("backup"))
+			} else if v.Relation == continuity.RolledBack && !has {
 				c.lost = newest
 			}
+			wentBack = conditionOf(apart)
 			if s.Condition.Next == "" {
 				s.replace(wentBack)
 			}
