@@ -51,8 +51,8 @@ func (p *inPlace) locate(ctx context.Context, mayBeUnsaved bool) (foresight, err
 	return foresight{RecoverResult: res}, err
 }
 
-// refuseEmptyLatest refuses a before:latest that would undo no work. To pass over the empty transactions would let each
-// repetition of a rollback undo one more commit.
+// refuseEmptyLatest refuses a before:latest that would undo no work. To pass over the empty transactions would let
+// each repetition of a rollback undo one more commit.
 func (p *inPlace) refuseEmptyLatest(ctx context.Context) error {
 	if !p.point.Latest || !p.point.Before {
 		return nil
