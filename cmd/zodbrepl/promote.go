@@ -137,9 +137,9 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 		defer place.Close()
 		p.Backups = place
 	}
-	copies, err := o.openCopies(ctx, from, p.Log)
+	copies := o.openCopies(ctx, from, p.Log)
 	defer copies.Close()
-	p.Copies = promotionCopies(copies, err)
+	p.Copies = o.promotionCopies(ctx, copies)
 
 	res, err := o.promoteOrAsk(ctx, p, from, copies, out)
 	if res.Epoch == 0 {

@@ -17,20 +17,18 @@ import (
 	"zodbrepl/restore/standby"
 )
 
-// openCopies opens the copies of the database besides the followed one. The error says why its targets are not known.
-func (o *promoteOptions) openCopies(ctx context.Context, from site.Address, log *slog.Logger) (site.Copies, error) {
-	db := o.DB.OfData()
-	_, err := db.Copies(ctx, site.Target)
-	return db.Fallbacks(ctx, app.ShortPatience).Besides(from).Open(o.BriefOpener(ctx, nil, log)), err
+// openCopies opens the copies of the database besides the followed one.
+func (o *promoteOptions) openCopies(ctx context.Context, from site.Address, log *slog.Logger) site.Copies {
+	return o.DB.OfData().Fallbacks(ctx, app.ShortPatience).Besides(from).Open(o.BriefOpener(ctx, nil, log))
 }
 
-// promotionCopies returns the results of openCopies for package standby.
-func promotionCopies(copies site.Copies, targetsErr error) (all []standby.Copy) {
+// promotionCopies returns the result of openCopies for package standby, and one more copy if the targets are not known.
+func (o *promoteOptions) promotionCopies(ctx context.Context, copies site.Copies) (all []standby.Copy) {
 	for _, c := range copies {
 		all = append(all, standby.Copy{Name: c.Name, Place: c.Place, Err: c.Err, IsOwn: c.Kind == site.Own})
 	}
-	if targetsErr != nil {
-		all = append(all, standby.Copy{Name: "a configured target", Err: targetsErr})
+	if _, err := o.DB.OfData().Copies(ctx, site.Target); err != nil {
+		all = append(all, standby.Copy{Name: "a configured target", Err: err})
 	}
 	return all
 }
