@@ -63,6 +63,7 @@ func (s *shipment) copyPromoted(ctx context.Context, v history.Verdict) error {
 		if newest.Head.Epoch >= promoted.Epoch {
 			return nil
 		}
+		ctx := context.WithoutCancel(ctx) // the closed entry alone would mean that nobody is the master
 		if !newest.Kind.Closes() {
 			_, won, err := s.own.Append(ctx, history.ClosedFor(promoted.Entry, now.Hint().Head))
 			if err == nil && !won {
