@@ -187,6 +187,9 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 		if s.Condition.Next == "" && concernsMaster(refusal.Name, i == 0) {
 			s.replace(refusal)
 		}
+		if s.Condition.Name == node.ConditionNoMaster && refusal.Name == node.ConditionSuperseded {
+			s.replaceUnfinished(refusal)
+		}
 		// A stale master, perhaps this host, may have gone on where a promotion is not recorded. Its entries, journals
 		// and hints are no part of this history.
 		head := sight.Line().At
@@ -226,6 +229,18 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 	s.readEvidence(ctx, places)
 	s.readMasterSince(ctx)
 	return nil
+}
+
+// replaceUnfinished replaces the condition that a promotion is unfinished, because another copy has a finished one.
+// The advice to promote this host would make a second master.
+func (s *Status) replaceUnfinished(superseded condition) {
+	for i := range s.Copies {
+		if c := &s.Copies[i]; s.isCondition(*c) {
+			c.setProblem(superseded.Message, superseded.step)
+			c.cause = superseded.Message
+		}
+	}
+	s.replace(superseded)
 }
 
 // addCopy adds a repository of a master with its records, and the standbys that follow it, except that of host.
