@@ -22,6 +22,9 @@ type promotion struct {
 	offering bool  // this node is a master that has offered its role, at a place that may be lost
 	barred   error // why this master must not go on as it is; nil: it may, or it is a standby
 
+	copyLogs []history.Sight  // of Copies, read by a master
+	rival    *history.Verdict // of a copy in which another host has replaced this master; nil: none
+
 	limited context.Context // of all that needs the source
 	cancel  context.CancelFunc
 	late    bool                 // the source has used up DrainLimit
@@ -180,6 +183,10 @@ func (p *promotion) refuse(view history.View, v history.Verdict) error {
 	// A file of a later format may have arrived since refuseLaterFiles.
 	if err := cmp.Or(p.s.refuseLater(view.Log.Err), p.s.publisher.refuseKey(view.Log.Err)); err != nil {
 		return err
+	}
+	if p.rival != nil && v.Rule != history.Superseded && v.Rule != history.LostRace { // else the source shows it, too
+		p.stopped = p.rival.Rule
+		return p.rival.Error()
 	}
 	if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
 		return p.barred

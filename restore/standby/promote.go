@@ -113,7 +113,8 @@ type PromoteResult struct {
 // source become a finding.AbandonedTransactions when it can be read.
 //
 // A master is promoted as well when its epoch was closed by a promotion that never ended, and when the place to which
-// it has offered its role is gone. Its server may go on running.
+// it has offered its role is gone. Its server may go on running. It is refused if one of Copies shows that another
+// host was promoted.
 //
 // What a crash leaves is said in succession.go, follower.append and follower.replace. The next Promote, or watch,
 // continues.
@@ -244,6 +245,8 @@ func (p *promotion) begin(ctx context.Context) (before node.State, there, master
 	}
 	if err == nil && master {
 		p.barred = p.askOwnLog(ctx)
+		p.copyLogs = p.readCopyLogs(ctx)
+		p.rival = p.findRival(ctx)
 	}
 	s.patience = max(p.DrainLimit-p.spent, min(p.DrainLimit, answerLimit))
 	return before, there, master, err
