@@ -42,8 +42,8 @@ type AbandonedResult struct {
 	followed string          // the name of the followed repository
 }
 
-// FindAbandoned compares repositories with the last promotion of the Data.fs at the absolute path data. followed may
-// be nil. It reads only those in the mark, and changes nothing. The caller reports a log that cannot be read.
+// FindAbandoned compares repositories with the promotions that led to the Data.fs at the absolute path data. followed
+// may be nil. It reads only those in the mark, and changes nothing. The caller reports a log that cannot be read.
 func FindAbandoned(ctx context.Context, data string, st node.State, followed backend.Source,
 	others ...backend.Source) (res AbandonedResult) {
 	m := readMark(data)
@@ -65,24 +65,57 @@ func FindAbandoned(ctx context.Context, data string, st node.State, followed bac
 		}
 		examined = append(examined, name)
 
-		s := search{src: src, log: repository.ReadLog(src), promoted: promoted,
-			last: promoted.Promotion.Boundary.LastTID}
-		left, err := s.run(ctx, st.Lineage)
-		if err != nil {
+		had := m.Epochs[name]
+		if !m.has(name) { // this node has got the earlier promotions from it
+			had = promoted.Previous.Epoch
+		}
+		if err := res.examine(ctx, src, st, had, m.Reported); err != nil {
 			res.Unread[src.String()] = fault.New(nil,
 				"cannot determine whether the promotion has left transactions in %s", src).Because(err)
-			continue
-		}
-
-		isNew := left.where != "" && (left.last == 0 || left.last > m.Reported)
-		if isNew && (res.Finding == nil || left.last > res.last) {
-			res.Finding, res.last = s.finding(data, left), left.last
-		}
-		if isNew || left.isClosed {
-			res.settled = append(res.settled, name)
 		}
 	}
 	return res
+}
+
+// examine searches a repository with the last promotion, and with each earlier one that it did not have when it was
+// marked: no other host could report what those have left there. had is its newest epoch at that time, 0 if unknown.
+func (r *AbandonedResult) examine(ctx context.Context, src backend.Source, st node.State, had int,
+	reported filestorage.TID) error {
+	log := repository.ReadLog(src)
+	sight := log.Sight(ctx, history.Line{}, history.Hint{})
+	if sight.Lineage != st.Lineage {
+		return nil
+	}
+	own, epoch := st.Zeros[len(st.Zeros)-1], sight.Line().At.Epoch
+	isSettled := epoch >= own.Epoch
+	if had == 0 && !isSettled { // afterwards, a shipment of this host may have brought it the earlier promotions
+		had = epoch
+	}
+
+	for i, promoted := range slices.Backward(st.Zeros) {
+		if promoted != own && (promoted.Kind != history.Promoted || promoted.Epoch <= had) {
+			continue
+		}
+		if promoted != own && reported > st.Zeros[i+1].Promotion.Boundary.LastTID {
+			reported = 0 // it is of a later loss, which does not include this one
+		}
+		s := search{src: src, log: log, promoted: promoted, isOwn: promoted == own,
+			last: promoted.Promotion.Boundary.LastTID}
+		left, err := s.run(ctx, sight)
+		if err != nil {
+			return err
+		}
+
+		isNew := left.where != "" && (left.last == 0 || left.last > reported)
+		if isNew && (r.Finding == nil || left.last > r.last) {
+			r.Finding, r.last = s.finding(r.data, left), left.last
+		}
+		isSettled = isSettled || isNew
+	}
+	if isSettled {
+		r.settled = append(r.settled, nameInMark(src.String()))
+	}
+	return nil
 }
 
 // Keep records the finding, and then removes from the mark the repositories whose question is answered. A failure is
@@ -108,9 +141,8 @@ func (r AbandonedResult) Keep(ctx context.Context, log *slog.Logger) {
 
 // leftovers are the transactions that a promotion has left in one repository.
 type leftovers struct {
-	where    string          // "": there are none
-	last     filestorage.TID // 0: not known
-	isClosed bool            // the repository has the promotion
+	where string          // "": there are none
+	last  filestorage.TID // 0: not known
 }
 
 // search looks for transactions after last. inIncrements and inJournals describe where they are; "": there are none.
@@ -118,20 +150,17 @@ type search struct {
 	src      backend.Source
 	log      *history.Log
 	promoted *history.Entry
+	isOwn    bool // it is the last promotion
 	last     filestorage.TID
 }
 
-func (s search) run(ctx context.Context, lineage string) (left leftovers, err error) {
-	sight := s.log.Sight(ctx, history.Line{}, history.Hint{})
-	if sight.Lineage != lineage {
-		return left, nil
-	}
-	left.isClosed = sight.Line().At.Epoch >= s.promoted.Epoch
+func (s search) run(ctx context.Context, sight history.Sight) (left leftovers, err error) {
+	isClosed := sight.Line().At.Epoch >= s.promoted.Epoch
 
 	if left.where, err = s.inIncrements(ctx, sight); left.where == "" && err == nil {
 		left.where, err = s.inJournals(ctx)
 	}
-	if err != nil || left.where == "" && !left.isClosed {
+	if err != nil || left.where == "" && !isClosed {
 		return left, err
 	}
 
@@ -162,9 +191,13 @@ func (s search) finding(data string, left leftovers) *finding.Finding {
 		read = fault.Stepf("%s, or else: %s", read,
 			fault.Run("recover", "-r", s.src, "--at", left.last, "-o", "old.fs", "--blobs", "old-blobs"))
 	}
+	who := "this host"
+	if !s.isOwn {
+		who = fmt.Sprintf("%s, the master of epoch %d,", s.promoted.Host, s.promoted.Epoch)
+	}
 	return new(finding.New(finding.AbandonedTransactions, finding.Recent, data, fault.New(nil,
-		"this host was promoted without transactions of the old master after %s (%s), which were sent to %s: %s",
-		s.last, node.TimeText(s.last), s.src, left.where).
+		"%s was promoted without transactions of the old master after %s (%s), which were sent to %s: %s",
+		who, s.last, node.TimeText(s.last), s.src, left.where).
 		Remedy("they cannot be applied any more; to save them in a file, %s\n"+
 			"this loss stays an alert until you acknowledge it: %s",
 			read, fault.Run("retire", finding.AbandonedTransactions, "--discard"))))

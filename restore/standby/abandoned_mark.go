@@ -18,6 +18,8 @@ import (
 type mark struct {
 	Followed bool     `json:"followed,omitempty"` // the one that the node has followed
 	Copies   []string `json:"copies,omitempty"`   // the others: see nameInMark
+	// Epochs has the newest epoch of each of Copies when it was marked, if it could be read then.
+	Epochs map[string]int `json:"epochs,omitempty"`
 	// Reported is the last of those transactions that a person has been shown.
 	Reported filestorage.TID `json:"reported_tid,omitzero"`
 }
@@ -63,15 +65,23 @@ func nameInMark(name string) string {
 
 func (m mark) has(name string) bool { return slices.Contains(m.Copies, nameInMark(name)) }
 
-func (m *mark) add(names ...string) {
-	for _, name := range names {
-		if !m.has(name) {
-			m.Copies = append(m.Copies, nameInMark(name))
-		}
+// add marks a copy with its newest epoch, 0 if that is not known. A copy that is marked already keeps its epoch.
+func (m *mark) add(name string, epoch int) {
+	if m.has(name) {
+		return
 	}
+	m.Copies = append(m.Copies, nameInMark(name))
+	if epoch == 0 {
+		return
+	}
+	if m.Epochs == nil {
+		m.Epochs = map[string]int{}
+	}
+	m.Epochs[nameInMark(name)] = epoch
 }
 
 func (m *mark) remove(name string) {
+	delete(m.Epochs, nameInMark(name))
 	m.Copies = slices.DeleteFunc(m.Copies, func(listed string) bool { return listed == nameInMark(name) })
 }
 

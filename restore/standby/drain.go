@@ -37,6 +37,7 @@ type promotion struct {
 	areCopiesDrained bool           // or there is nothing to apply
 	copies           []surveyedCopy // that are applied, the shortest log first
 	unknown          []UnknownCopy
+	epochs           map[string]int // the newest of each other copy that was read, by its name
 
 	compared    bool // with the other standbys
 	drainedOpen bool
@@ -158,8 +159,8 @@ func (p *promotion) useCopies(ctx context.Context, view history.View, v history.
 		return false, nil
 	}
 	p.areCopiesDrained = true
-	if err := p.markCopies(); err != nil || p.NoDrain || st.Promoting != nil && st.Promoting.Entry != nil {
-		return false, err
+	if err := p.markCopies(ctx); err != nil || p.NoDrain || st.Promoting != nil && st.Promoting.Entry != nil {
+		return err == nil && p.NoDrain, err // with NoDrain, the logs of the copies may have used up the limit
 	}
 	return true, p.drainCopies(ctx, v.Rule != history.Blind && !p.s.noDrain)
 }

@@ -220,7 +220,7 @@ func (o PromoteOptions) newPromotion() *promotion {
 		ignoresLater: o.IgnoreLaterFormats,
 		patience:     o.DrainLimit,
 	})
-	return &promotion{PromoteOptions: o, s: s}
+	return &promotion{PromoteOptions: o, s: s, epochs: map[string]int{}}
 }
 
 // begin reads the state, and returns the refusals that need no lock. there: the node has a state file.

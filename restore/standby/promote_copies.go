@@ -66,6 +66,7 @@ func (p *promotion) survey(ctx context.Context) (found []surveyedCopy) {
 			p.recordUnknown(c.Name, c.Err)
 		} else if c.head != (history.Ref{}) {
 			found = append(found, c)
+			p.epochs[c.Name] = c.head.Epoch
 		}
 	}
 	slices.SortStableFunc(found, func(a, b surveyedCopy) int { return a.head.Compare(b.head.Name) })
@@ -157,17 +158,23 @@ func (p *promotion) noteRollbacks(ctx context.Context) {
 }
 
 // markCopies records that the other copies may get transactions of the old master until they have the promotion.
-func (p *promotion) markCopies() error {
-	var names []string
-	for _, c := range p.Copies {
-		if !c.IsOwn {
-			names = append(names, c.Name)
-		}
-	}
-	if len(names) == 0 || p.DryRun {
+func (p *promotion) markCopies(ctx context.Context) error {
+	if p.DryRun || !slices.ContainsFunc(p.Copies, func(c Copy) bool { return !c.IsOwn }) {
 		return nil
 	}
-	if err := updateMark(p.Data, func(m *mark) { m.add(names...) }); err != nil {
+	if !p.isSurveyed {
+		for i, log := range p.readCopyLogs(ctx) {
+			p.epochs[p.Copies[i].Name] = log.Line().At.Epoch
+		}
+	}
+	err := updateMark(p.Data, func(m *mark) {
+		for _, c := range p.Copies {
+			if !c.IsOwn {
+				m.add(c.Name, p.epochs[c.Name])
+			}
+		}
+	})
+	if err != nil {
 		return p.s.state.unwritable(err)
 	}
 	return nil
