@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/legacy"
 	"zodbrepl/incremental/repository"
@@ -316,9 +317,10 @@ func (p *promotion) compareOthers() error {
 		}
 		s.logger.Info("cannot read the positions of the other standbys", "repository", s.src, "err", err)
 	}
-	own := s.state.current.Applied.LastTID
+	own, full := s.state.current.Applied.LastTID, p.appliedFull()
 	if zeros := s.state.current.Led(); len(zeros) > 0 {
-		if z := zeros[len(zeros)-1]; z.Kind == history.Promoted && z.Promotion.Boundary.LastTID > own {
+		if z := zeros[len(zeros)-1]; z.Kind == history.Promoted && z.Promotion.Boundary.LastTID > own &&
+			!isReplacedBy(full, z.Ref(), z.Promotion.Boundary.LastTID) {
 			why := fmt.Sprintf("%s was promoted with transactions up to %s, and no increment or journal here "+
 				"contains them", z.Host, node.TimeText(z.Promotion.Boundary.LastTID))
 			p.missing = append(p.missing, node.Missing{Why: why})
@@ -327,7 +329,8 @@ func (p *promotion) compareOthers() error {
 		}
 	}
 	for _, o := range statuses {
-		if o.Node == s.state.current.Node || o.Lineage != s.state.current.Lineage || o.LastTID <= own {
+		if o.Node == s.state.current.Node || o.Lineage != s.state.current.Lineage || o.LastTID <= own ||
+			isReplacedBy(full, o.Entry, o.LastTID) {
 			continue
 		}
 		more := fault.New(fault.Refused, "%s on %s has transactions up to %s, and this node up to %s", o.Data, o.Host,
@@ -343,6 +346,25 @@ func (p *promotion) compareOthers() error {
 			"next", "see the last transaction in the result: the promotion may still get them from the repository")
 	}
 	return nil
+}
+
+// appliedFull returns the entry of the full backup that the applied entry continues; nil if that cannot be read.
+func (p *promotion) appliedFull() *history.Entry {
+	log := p.s.source.log
+	newest, ok, err := log.NewestIncrement(p.limited, p.s.state.current.Applied.Entry)
+	if err != nil || !ok {
+		return nil
+	}
+	full, _, _ := log.FullOf(p.limited, newest)
+	return full.Entry
+}
+
+// isReplacedBy reports whether a full backup, which may be nil, came after the entry and the last transaction of a
+// node. The full may still end earlier: a pack removes empty transactions, such as those of a promotion. A commit after
+// the full's time is not replaced: the journal of the entry before may have brought it.
+func isReplacedBy(full *history.Entry, entry history.Ref, last filestorage.TID) bool {
+	return full != nil && entry != (history.Ref{}) && entry.Compare(full.Name) < 0 &&
+		!last.Time().Truncate(time.Second).After(full.Created)
 }
 
 // leadsOn reports an error if one of the promotions that are not applied yet left behind what this node has.

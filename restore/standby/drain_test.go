@@ -248,3 +248,21 @@ func TestAJournalThatWasLeftIsAFindingAlsoAfterTheFirstBackup(t *testing.T) {
 		require.NoFileExists(t, p.Data+".zodbrepl-undrained")
 	}
 }
+
+func TestAStandbyBeforeAPackIsNotMoreAdvanced(t *testing.T) {
+	p := restoretest.Following(t)
+	_, err := p.G.Commit("", "empty")
+	require.NoError(t, err)
+	p.Step(0)
+	other := p.Node("other", p.Shipped)
+	_, err = other.Watch()
+	require.NoError(t, err)
+	p.PackMaster()
+	p.Step(0)
+	_, err = p.Watch()
+	require.NoError(t, err)
+	require.Less(t, p.State().Applied.LastTID, other.State().Applied.LastTID)
+
+	_, err = promoteAsPlanned(t, p, func(o *standby.PromoteOptions) { o.MostAdvanced = true })
+	require.NoError(t, err)
+}
