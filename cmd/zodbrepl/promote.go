@@ -150,8 +150,10 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 		known = "this host has a known fault"
 	}
 	var rescue string
+	var hasAbandoned bool
 	isUnusual := !out.JSON && render.IsUnusualPromotion(res)
 	for _, f := range finding.Open(ctx, p.Data, nil).All() {
+		hasAbandoned = hasAbandoned || f.Kind == finding.AbandonedTransactions
 		isInReport := f.Kind == finding.AbandonedTransactions && isUnusual && res.Unapplied > 0
 		next := fault.NextStep(f.Err()).Map(o.Advisor().Complete).String()
 		if isInReport {
@@ -171,7 +173,7 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 			render.PrintUnusualPromotion(w, res, startBackups(&o.Common), rescue)
 			return
 		}
-		printPromotion(w, res)
+		printPromotion(w, res, hasAbandoned)
 		if next := startBackups(&o.Common); next != "" {
 			ui.PrintNext(w, "", next)
 		} else {
@@ -213,7 +215,8 @@ func printPromotionPlan(w io.Writer, r standby.PromoteResult) {
 	}
 }
 
-func printPromotion(w io.Writer, r standby.PromoteResult) {
+// printPromotion prints a usual promotion. hasAbandoned: a finding reports transactions that were left in a copy.
+func printPromotion(w io.Writer, r standby.PromoteResult, hasAbandoned bool) {
 	how := "promoted"
 	if r.Already {
 		how = "was promoted before"
@@ -235,7 +238,7 @@ func printPromotion(w io.Writer, r standby.PromoteResult) {
 	switch {
 	case len(r.Missing) > 0:
 		printMissing(w, r)
-	case r.Undelivered == "" && len(r.Unknown) == 0:
+	case r.Undelivered == "" && len(r.Unknown) == 0 && !hasAbandoned:
 		fmt.Fprintln(w, "no shipped transaction is known to be missing; later commits on the old master, if any, "+
 			"are missing")
 	}

@@ -193,7 +193,7 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 		if there && p.stopped == history.IsMaster {
 			s.announce(ctx) // a run that died may not have done it
 			p.findAbandoned(ctx)
-			return already(o.Data, before), nil
+			return p.repeated(before), nil
 		}
 		return res, err
 	}

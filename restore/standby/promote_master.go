@@ -71,3 +71,26 @@ func hasEpochOf(log history.Sight, st node.State) bool {
 	return len(turns) > 0 &&
 		slices.ContainsFunc(log.Epochs, func(e history.Epoch) bool { return e.Zero == turns[len(turns)-1].Zero })
 }
+
+// repeated returns the result for a master that was promoted before. Its state records why the promotion was not
+// delivered at that time; the logs show whether it is now. The node's own repository does not notify the old master.
+func (p *promotion) repeated(st node.State) PromoteResult {
+	res := already(p.Data, st)
+	if res.Undelivered == "" {
+		return res
+	}
+	isDelivered, isSourceRead := hasEpochOf(p.seen, st), len(p.seen.Epochs) > 0
+	for i, log := range p.copyLogs {
+		isDelivered = isDelivered || !p.Copies[i].IsOwn && hasEpochOf(log, st)
+	}
+	switch {
+	case isDelivered && !isSourceRead:
+		res.Unknown = []UnknownCopy{{Copy: st.Source, Problem: res.Undelivered}}
+		fallthrough
+	case isDelivered:
+		res.Undelivered = ""
+	case isSourceRead:
+		res.Undelivered = fmt.Sprintf("%s can be read now, but has not received it", p.Source)
+	}
+	return res
+}

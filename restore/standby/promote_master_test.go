@@ -38,3 +38,26 @@ func TestAMasterIsNotPromotedIfACopyHasThePromotionOfAnotherHost(t *testing.T) {
 	_, err = p.Promote(onMaster(p), withCopy(p.Shipped))
 	require.ErrorContains(t, err, "two hosts have been the master at once")
 }
+
+func TestARepeatedPromotionReportsWhetherItIsStillUndelivered(t *testing.T) {
+	p := withSecondTarget(t)
+	away := func(o *standby.PromoteOptions) { o.Source = p.Shipped + "-missing" }
+	promote := func(change ...func(*standby.PromoteOptions)) standby.PromoteResult {
+		res, err := promoteAsPlanned(t, p.Pair, append(change, withCopy(p.second))...)
+		require.NoError(t, err)
+		return res
+	}
+	require.Contains(t, promote(away).Undelivered, "does not exist")
+	require.Contains(t, promote(away).Undelivered, "does not exist")
+	require.Contains(t, promote().Undelivered, "can be read now")
+
+	p.MustBackupInto(p.second)
+	res := promote(away)
+	require.Empty(t, res.Undelivered)
+	require.Len(t, res.Unknown, 1)
+
+	p.MustBackupInto(p.Shipped)
+	res = promote()
+	require.Empty(t, res.Undelivered)
+	require.Empty(t, res.Unknown)
+}
