@@ -22,7 +22,7 @@ func (o *promoteOptions) openCopies(ctx context.Context, from site.Address, log 
 	return o.DB.OfData().Fallbacks(ctx, app.ShortPatience).Besides(from).Open(o.BriefOpener(ctx, nil, log))
 }
 
-// promotionCopies returns the result of openCopies for package standby, and one more copy if the targets are not known.
+// promotionCopies converts the copies for package standby, and adds one if the targets are not known.
 func (o *promoteOptions) promotionCopies(ctx context.Context, copies site.Copies) (all []standby.Copy) {
 	for _, c := range copies {
 		all = append(all, standby.Copy{Name: c.Name, Place: c.Place, Err: c.Err, IsOwn: c.Kind == site.Own})

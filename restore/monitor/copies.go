@@ -188,7 +188,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			s.replace(refusal)
 		}
 		if s.Condition.Name == node.ConditionNoMaster && refusal.Name == node.ConditionSuperseded {
-			s.replaceUnfinished(refusal)
+			replaceUnfinished(s, refusal)
 		}
 		// A stale master, perhaps this host, may have gone on where a promotion is not recorded. Its entries, journals
 		// and hints are no part of this history.
@@ -233,7 +233,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 
 // replaceUnfinished replaces the condition that a promotion is unfinished, because another copy has a finished one.
 // The advice to promote this host would make a second master.
-func (s *Status) replaceUnfinished(superseded condition) {
+func replaceUnfinished(s *Status, superseded condition) {
 	for i := range s.Copies {
 		if c := &s.Copies[i]; s.isCondition(*c) {
 			c.setProblem(superseded.Message, superseded.step)

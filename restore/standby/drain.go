@@ -23,7 +23,7 @@ type promotion struct {
 	offering bool  // this node is a master that has offered its role, at a place that may be lost
 	barred   error // why this master must not go on as it is; nil: it may, or it is a standby
 
-	copyLogs []history.Sight  // of Copies, read by a master
+	copyLogs copyLogs         // read by a master
 	rival    *history.Verdict // of a copy in which another host has replaced this master; nil: none
 
 	limited context.Context // of all that needs the source
@@ -188,7 +188,7 @@ func (p *promotion) refuse(view history.View, v history.Verdict) error {
 	}
 	if p.rival != nil && v.Rule != history.Superseded && v.Rule != history.LostRace { // else the source shows it, too
 		p.stopped = p.rival.Rule
-		return p.rival.Error()
+		return refuseRival(*p.rival)
 	}
 	if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
 		return p.barred
@@ -317,7 +317,7 @@ func (p *promotion) compareOthers() error {
 		}
 		s.logger.Info("cannot read the positions of the other standbys", "repository", s.src, "err", err)
 	}
-	own, full := s.state.current.Applied.LastTID, p.appliedFull()
+	own, full := s.state.current.Applied.LastTID, appliedFull(p.limited, s.source.log, s.state.current)
 	if zeros := s.state.current.Led(); len(zeros) > 0 {
 		if z := zeros[len(zeros)-1]; z.Kind == history.Promoted && z.Promotion.Boundary.LastTID > own &&
 			!isReplacedBy(full, z.Ref(), z.Promotion.Boundary.LastTID) {
@@ -349,19 +349,18 @@ func (p *promotion) compareOthers() error {
 }
 
 // appliedFull returns the entry of the full backup that the applied entry continues; nil if that cannot be read.
-func (p *promotion) appliedFull() *history.Entry {
-	log := p.s.source.log
-	newest, ok, err := log.NewestIncrement(p.limited, p.s.state.current.Applied.Entry)
+func appliedFull(ctx context.Context, log *history.Log, st node.State) *history.Entry {
+	newest, ok, err := log.NewestIncrement(ctx, st.Applied.Entry)
 	if err != nil || !ok {
 		return nil
 	}
-	full, _, _ := log.FullOf(p.limited, newest)
+	full, _, _ := log.FullOf(ctx, newest)
 	return full.Entry
 }
 
 // isReplacedBy reports whether a full backup, which may be nil, came after the entry and the last transaction of a
-// node. The full may still end earlier: a pack removes empty transactions, such as those of a promotion. A commit after
-// the full's time is not replaced: the journal of the entry before may have brought it.
+// node. The full may still end earlier: a pack removes empty transactions, such as those of a promotion. A commit
+// after the full's time is not replaced: the journal of the entry before may have brought it.
 func isReplacedBy(full *history.Entry, entry history.Ref, last filestorage.TID) bool {
 	return full != nil && entry != (history.Ref{}) && entry.Compare(full.Name) < 0 &&
 		!last.Time().Truncate(time.Second).After(full.Created)

@@ -193,7 +193,7 @@ func (o PromoteOptions) promote(ctx context.Context) (res PromoteResult, err err
 		if there && p.stopped == history.IsMaster {
 			s.announce(ctx) // a run that died may not have done it
 			p.findAbandoned(ctx)
-			return p.repeated(before), nil
+			return p.copyLogs.repeated(o.Data, before, p.seen), nil
 		}
 		return res, err
 	}
@@ -245,8 +245,8 @@ func (p *promotion) begin(ctx context.Context) (before node.State, there, master
 	}
 	if err == nil && master {
 		p.barred = p.askOwnLog(ctx)
-		p.copyLogs = p.readCopyLogs(ctx)
-		p.rival = p.findRival(ctx)
+		p.copyLogs = p.readCopyLogs(ctx, s.state.current.Line())
+		p.rival = p.copyLogs.findRival(ctx, s.state.current, p.Log)
 	}
 	s.patience = max(p.DrainLimit-p.spent, min(p.DrainLimit, answerLimit))
 	return before, there, master, err

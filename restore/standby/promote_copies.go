@@ -163,8 +163,8 @@ func (p *promotion) markCopies(ctx context.Context) error {
 		return nil
 	}
 	if !p.isSurveyed {
-		for i, log := range p.readCopyLogs(ctx) {
-			p.epochs[p.Copies[i].Name] = log.Line().At.Epoch
+		for _, c := range p.readCopyLogs(ctx, p.s.state.current.Line()) {
+			p.epochs[c.Name] = c.sight.Line().At.Epoch
 		}
 	}
 	err := updateMark(p.Data, func(m *mark) {

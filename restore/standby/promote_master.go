@@ -3,6 +3,7 @@ package standby
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 
@@ -10,27 +11,36 @@ import (
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
 
 // A master applies nothing from the other copies. Their logs show whether another host has replaced it, and whether
 // its own promotion has arrived.
 
+// copyLog is a copy with what its log shows.
+type copyLog struct {
+	Copy
+	sight history.Sight
+}
+
+type copyLogs []copyLog
+
 // readCopyLogs reads the log of each of Copies, all at once. That of a copy that cannot be read has no epochs.
-func (p *promotion) readCopyLogs(ctx context.Context) []history.Sight {
-	ctx, cancel := context.WithTimeout(ctx, p.DrainLimit)
+func (o PromoteOptions) readCopyLogs(ctx context.Context, line history.Line) copyLogs {
+	ctx, cancel := context.WithTimeout(ctx, o.DrainLimit)
 	defer cancel()
 
-	line, limits := p.s.state.current.Line(), backend.Limits{Read: min(p.DrainLimit, answerLimit)}
-	logs := make([]history.Sight, len(p.Copies))
+	limits := backend.Limits{Read: min(o.DrainLimit, answerLimit)}
+	logs := make(copyLogs, len(o.Copies))
 	var wg sync.WaitGroup
-	for i, c := range p.Copies {
-		if logs[i].Err = c.Err; c.Err != nil {
+	for i, c := range o.Copies {
+		if logs[i] = (copyLog{Copy: c, sight: history.Sight{Err: c.Err}}); c.Err != nil {
 			continue
 		}
 		wg.Go(func() {
 			src := catalog.ShortLog(backend.Answering(c.Place, limits), catalog.EndsOf(line))
-			logs[i] = repository.ReadLog(src).Sight(ctx, line, history.Hint{})
+			logs[i].sight = repository.ReadLog(src).Sight(ctx, line, history.Hint{})
 		})
 	}
 	wg.Wait()
@@ -39,30 +49,43 @@ func (p *promotion) readCopyLogs(ctx context.Context) []history.Sight {
 
 // findRival returns the verdict of a copy in which another host was promoted after this master, or to the same epoch.
 // It is nil if no copy that can be read shows that.
-func (p *promotion) findRival(ctx context.Context) (rival *history.Verdict) {
-	self := p.s.state.current.View(ctx, "")
-	for i, log := range p.copyLogs {
+func (all copyLogs) findRival(ctx context.Context, st node.State, logger *slog.Logger) (rival *history.Verdict) {
+	self := st.View(ctx, "")
+	for _, c := range all {
+		log := c.sight
 		if log.Err != nil {
-			p.Log.Info("cannot determine whether a copy has the promotion of another host",
-				"target", p.Copies[i].Name, "err", log.Err)
+			logger.Info("cannot determine whether a copy has the promotion of another host", "target", c.Name,
+				"err", log.Err)
 		}
 		if len(log.Epochs) == 0 {
 			continue
 		}
 		newest := log.Epochs[len(log.Epochs)-1]
-		isOwn := self.Promotion != "" && newest.Promotion == self.Promotion || hasEpochOf(log, p.s.state.current) &&
-			newest.Head.Epoch == self.At.Epoch
+		isOwn := self.Promotion != "" && newest.Promotion == self.Promotion ||
+			hasEpochOf(log, st) && newest.Head.Epoch == self.At.Epoch
 		if isOwn || newest.Head.Epoch < self.At.Epoch {
 			continue
 		}
 		switch v := history.Judge(history.Backup, history.View{Node: self, Log: log}); v.Rule {
 		case history.Superseded:
+			v.Place = c.Name
 			return &v
 		case history.TwoHistories, history.Parted:
 			rival = &v
 		}
 	}
 	return rival
+}
+
+// refuseRival returns the refusal for a result of findRival. Its rejoin names the copy, because the repository of this
+// command does not have the promotion.
+func refuseRival(v history.Verdict) error {
+	err := fault.New(nil, "").Because(v.Error()).Keeping("nothing was promoted, and no server was started")
+	if v.Rule != history.Superseded {
+		return err
+	}
+	return err.Remedy("stop the ZEO server on this host, then rejoin, which saves and lists the transactions that "+
+		"only this host has: %s", fault.Run("rejoin", "--from", v.Place))
 }
 
 // hasEpochOf reports whether a log has the entry that began the epoch of a node.
@@ -74,14 +97,15 @@ func hasEpochOf(log history.Sight, st node.State) bool {
 
 // repeated returns the result for a master that was promoted before. Its state records why the promotion was not
 // delivered at that time; the logs show whether it is now. The node's own repository does not notify the old master.
-func (p *promotion) repeated(st node.State) PromoteResult {
-	res := already(p.Data, st)
+// source is the log of PromoteOptions.Source.
+func (all copyLogs) repeated(data string, st node.State, source history.Sight) PromoteResult {
+	res := already(data, st)
 	if res.Undelivered == "" {
 		return res
 	}
-	isDelivered, isSourceRead := hasEpochOf(p.seen, st), len(p.seen.Epochs) > 0
-	for i, log := range p.copyLogs {
-		isDelivered = isDelivered || !p.Copies[i].IsOwn && hasEpochOf(log, st)
+	isDelivered, isSourceRead := hasEpochOf(source, st), len(source.Epochs) > 0
+	for _, c := range all {
+		isDelivered = isDelivered || !c.IsOwn && hasEpochOf(c.sight, st)
 	}
 	switch {
 	case isDelivered && !isSourceRead:
@@ -90,7 +114,7 @@ func (p *promotion) repeated(st node.State) PromoteResult {
 	case isDelivered:
 		res.Undelivered = ""
 	case isSourceRead:
-		res.Undelivered = fmt.Sprintf("%s can be read now, but has not received it", p.Source)
+		res.Undelivered = fmt.Sprintf("%s can be read now, but has not received it", source.Place)
 	}
 	return res
 }

@@ -41,7 +41,7 @@ func (o PromoteOptions) plan(ctx context.Context) (res PromoteResult, err error)
 	case err != nil:
 		return res, err
 	case there && v.Rule == history.IsMaster && (p.seen.Known || before.Condition.Name != node.ConditionSuperseded):
-		return p.repeated(before), nil
+		return p.copyLogs.repeated(o.Data, before, p.seen), nil
 	case v.Step == history.RecordStandby && v.Error() != nil,
 		(v.Step == history.Stop || v.Step == history.CopyPromoted) && p.mustStop(v, view):
 		return res, Refusal(v, s.state.current)
