@@ -174,7 +174,7 @@ func TestKeepalivedsScript(t *testing.T) {
 	said, done = b.call(0, "MASTER")
 	require.Contains(t, said, "promoted: master of lineage")
 	require.Equal(t, "zeo-start backup-start", done)
-	require.True(t, same(t, master, standby))
+	requirePromoted(t, master, standby)
 	_, done = b.call(0, "MASTER")
 	require.Equal(t, "zeo-start backup-start", done, "twice is no matter")
 	commit(t, standby, 1)
@@ -229,7 +229,7 @@ func TestKeepalivedLosesNoCommitOfAnOrderlyStop(t *testing.T) {
 	said, _ := a.call(0, "STOP")
 	require.Contains(t, said, "the last backup is made")
 	_, _ = b.call(0, "MASTER")
-	require.True(t, same(t, master, standby))
+	requirePromoted(t, master, standby)
 
 	// The address goes back by a handover, with keepalived stopped on both.
 	good(t, "rejoin", "--data", master, "--from", share)
@@ -417,7 +417,7 @@ func TestKeepalivedFailsOver(t *testing.T) {
 	until(t, "b has the address, and ZEO on what had come", func() bool { return has(b) && runs(b) })
 	require.Zero(t, w.end(t), "watch gave way")
 	require.Equal(t, "promoted", b.status()["role"])
-	require.True(t, same(t, a.data, b.data))
+	requirePromoted(t, a.data, b.data)
 
 	// a hears of b again, and gives the address up. Its database is left as it is.
 	commit(t, b.data, 1)

@@ -18,6 +18,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
+	"zodbrepl/restore/restoretest"
 	"zodbrepl/scripts/interop/built"
 	"zodbrepl/scripts/interop/userspace"
 )
@@ -104,6 +105,12 @@ func same(t *testing.T, a, b string) bool {
 	require.NoError(t, err)
 	y, err := os.ReadFile(b)
 	return err == nil && bytes.Equal(x, y)
+}
+
+// requirePromoted requires that a promoted Data.fs has all of the old master's, and then its empty transactions.
+func requirePromoted(t *testing.T, old, promoted string) {
+	t.Helper()
+	restoretest.RequireExpired(t, restoretest.Read(t, old), restoretest.Read(t, promoted))
 }
 
 // scripts returns a file that an operator installs, with paths of a test in place of the usual ones.

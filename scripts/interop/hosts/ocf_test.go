@@ -289,7 +289,7 @@ func TestPacemakerDrivesAPair(t *testing.T) {
 	b.call(ocfSuccess, "demote")
 	b.untilScore("1000") // it could be promoted again as well
 	a.call(ocfSuccess, "promote")
-	require.True(t, same(t, b.data, a.data), "nothing is lost")
+	requirePromoted(t, b.data, a.data) // nothing is lost
 	commit(t, a.data, 1)
 	good(t, "backup", "-f", a.data, "-r", share)
 	until(t, "b follows a", func() bool { b.run("monitor"); return same(t, a.data, b.data) })
@@ -483,7 +483,7 @@ func TestPacemakerPromotesTheNodeWithMostData(t *testing.T) {
 	a.untilScore(none)
 	require.Contains(t, a.call(ocfGeneric, "promote"), "another node was promoted (epoch 00002, c)")
 	b.call(ocfSuccess, "promote")
-	require.True(t, same(t, b.data, c.data))
+	requirePromoted(t, c.data, b.data)
 
 	// The node that was replaced runs again as the master, since the cluster was split.
 	require.NoError(t, os.WriteFile(filepath.Join(c.dir, "run", "zodbrepl-zodb.role"), []byte("Promoted\n"), 0o644))

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/restore/restoretest"
 )
 
 // normal is a pair of which a is the master and b follows.
@@ -110,7 +112,7 @@ func TestWrongTransitionsAreRefused(t *testing.T) {
 	// Normal: a is the master, b follows.
 	refuse("the standby is backed up", b, 3, "is a standby", "backup", "-f", b.data, "-r", b.repo)
 	refuse("a second watch", b, 3, "is in use by process", "watch", "--once", "--from", b.repo, "--data", b.data)
-	refuse("the standby rejoins, whose watch runs", b, 3, "", "rejoin", "--data", b.data, "--from", b.repo)
+	require.Contains(t, b.good("rejoin", "--data", b.data, "--from", b.repo), "nothing to do")
 	refuse("the master is promoted", a, 1, "is not a standby", "promote", "--data", a.data)
 	refuse("the master rejoins", a, 3, "is the master already (epoch 1)", "rejoin", "--data", a.data, "--from", a.repo)
 	stop := zeoOn(a)
@@ -212,7 +214,7 @@ func TestClocksThatAreHoursApart(t *testing.T) {
 			a.good("promote", "--data", a.data)
 			require.Zero(t, w.end(t))
 			require.EqualValues(t, 3, a.status()["epoch"])
-			require.True(t, same(t, a.data, b.data))
+			requirePromoted(t, b.data, a.data)
 		})
 	}
 }
@@ -280,7 +282,7 @@ func TestTheLineBreaksDuringAPromotion(t *testing.T) {
 	promotion, _ := status["promotion_report"].(map[string]any)
 	require.NotEmpty(t, promotion["undelivered"], "it tells that the source could not be read")
 	require.Empty(t, promotion["drained"])
-	require.True(t, before == b.bytes(), "the increment that had not come whole is not there")
+	restoretest.RequireExpired(t, []byte(before), []byte(b.bytes())) // without the incomplete increment
 
 	// The line is back. The old master learns of it from the new one's first backup.
 	a.line("up")
@@ -353,5 +355,5 @@ func TestAPromotionThatDiedLosesTheRace(t *testing.T) {
 	require.Contains(t, a.code(3, "promote", "--data", second), "was promoted first")
 	a.good(rejoin...)
 	a.good("watch", "--once", "--from", b.url(), "--data", second)
-	require.True(t, same(t, b.data, second))
+	requirePromoted(t, second, b.data)
 }
