@@ -105,3 +105,17 @@ func TestAPruneOfADamagedEntryThatDiesIsContinued(t *testing.T) {
 		})
 	}
 }
+
+func TestADeltaAfterAGapGoesWithItsChainAlthoughItHasLostItsEntry(t *testing.T) {
+	w, incs := threeChains(t)
+	require.NoError(t, os.Remove(w.repo.Path(incs[1].File)))
+	require.NoError(t, os.Remove(w.repo.Path(incs[2].Entry.Name.Path())))
+
+	_, err := w.keepLast(7)
+	require.FileExists(t, w.repo.Path(incs[2].File), "the policy retains it: %v", err)
+
+	_, err = w.keepLast(6)
+	require.NoError(t, err)
+	require.NoFileExists(t, w.repo.Path(incs[0].File))
+	require.NoFileExists(t, w.repo.Path(incs[2].File))
+}

@@ -182,6 +182,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"each backup of a packed blob is damaged":         700070,
 		"a source is healed after the copy that needs it": 700112,
 		"the end of a chain loses its entry and its data": 900350,
+		"a delta after a gap loses its entry":             910079,
 		"a retained full backup has a damaged header":     1100854,
 		"only the second copy has a pruned epoch's start": 1300118,
 		"the repository's copy of an old epoch changes":   1300845,

@@ -92,24 +92,29 @@ func (p *prune) lostFull(first repository.Increment) repository.Stamp {
 	return full.Stamp
 }
 
-// addUnlistedDeltas adds to a removal the expired deltas of its full backups that neither an entry nor a .dat lists.
-// A run that died may have removed their lines. Without their full backup, repozo would append them to another chain.
+// addUnlistedDeltas adds to a removal the expired deltas of its full backups that are in no chain and have no entry:
+// they follow a gap, or a run that died has removed their lines from the .dat. Without their full backup, repozo would
+// append them to another chain.
 func (p *prune) addUnlistedDeltas(ctx context.Context, r *removal) {
 	if r.empty() || isBucket(r.place) { // see findStale
 		return
 	}
-	names := p.repo.Unpublished(ctx, p.chains)
+	names := p.repo.Unpublished(ctx, nil) // also those that a .dat lists
 	if len(names) == 0 {
 		return
 	}
-	going, _ := r.files()
+	files, _ := r.files()
+	going := make(map[string]bool, len(files))
+	for _, file := range files {
+		going[file] = true
+	}
 	var full string
 	var deltas []string
 	var added repository.Chain
 	for _, name := range p.repo.Names() {
 		f, isData := repository.ParseFileName(name)
 		if isData && f.Kind == history.Delta {
-			if _, isUnlisted := slices.BinarySearch(names, name); isUnlisted {
+			if _, isUnlisted := slices.BinarySearch(names, name); isUnlisted && !going[name] {
 				deltas = append(deltas, name)
 			}
 			continue
@@ -118,7 +123,7 @@ func (p *prune) addUnlistedDeltas(ctx context.Context, r *removal) {
 		if !isData && name != repository.DatName(stamp) { // a .dat also begins a chain whose full backup is lost
 			continue
 		}
-		if len(deltas) > 0 && slices.Contains(going, full) && p.hasExpired(repository.StampOf(full), stamp) {
+		if len(deltas) > 0 && going[full] && p.hasExpired(repository.StampOf(full), stamp) {
 			for _, delta := range deltas {
 				r.loose = append(r.loose, p.withIndex(delta)...)
 				added.Increments = append(added.Increments, repository.Increment{File: delta})
