@@ -188,7 +188,7 @@ func (p *promotion) refuse(view history.View, v history.Verdict) error {
 	}
 	if p.rival != nil && v.Rule != history.Superseded && v.Rule != history.LostRace { // else the source shows it, too
 		p.stopped = p.rival.Rule
-		return refuseRival(*p.rival)
+		return refuseRival(p.Data, *p.rival)
 	}
 	if p.barred != nil && (v.Rule == history.IsMaster || v.Rule == history.Blind) {
 		return p.barred

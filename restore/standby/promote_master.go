@@ -79,13 +79,13 @@ func (all copyLogs) findRival(ctx context.Context, st node.State, logger *slog.L
 
 // refuseRival returns the refusal for a result of findRival. Its rejoin names the copy, because the repository of this
 // command does not have the promotion.
-func refuseRival(v history.Verdict) error {
+func refuseRival(data string, v history.Verdict) error {
 	err := fault.New(nil, "").Because(v.Error()).Keeping("nothing was promoted, and no server was started")
 	if v.Rule != history.Superseded {
 		return err
 	}
 	return err.Remedy("stop the ZEO server on this host, then rejoin, which saves and lists the transactions that "+
-		"only this host has: %s", fault.Run("rejoin", "--from", v.Place))
+		"only this host has: %s", fault.Run("rejoin", "--data", data, "--from", v.Place))
 }
 
 // hasEpochOf reports whether a log has the entry that began the epoch of a node.
