@@ -335,12 +335,13 @@ func (r *reader) refusesARehearsal(spare, master, standby *machine.Machine) {
 // failsOver loses the master with a commit that it could not ship, and lets it return.
 func (r *reader) failsOver(old, standby *machine.Machine) {
 	before := r.sh(old, hashes)
+	promoted := strings.Replace(standbyHashes, hashes, r.hashesUpToNow(old), 1)
 	old.Cable(false)
 	r.upload(old, "never shipped")
 	r.cut(old)
 
 	r.follow(r.steps("Failover: the master is lost")...)
-	require.Equal(r.t, before, r.sh(standby, standbyHashes))
+	require.Equal(r.t, before, r.sh(standby, promoted))
 	r.upload(standby, "after the failover")
 	r.until(standby, "zodbrepl status | grep 's3://.*: is up to date'")
 	r.requireWell()

@@ -54,7 +54,8 @@ func upgradePair(t *testing.T, old, made, version string) {
 	p.dist = "/mnt/old"
 	p.setUpAsReleased(lastRelease)
 	p.replicates()
-	p.sh(p.bms2, "systemctl preset zodbrepl-backup.timer; rm -r /var/backups/zodb")
+	p.sh(p.bms2, "systemctl preset zodbrepl-backup.timer; mv /var/backups/zodb /var/backups/moved")
+	p.sh(p.bms2, "sed -i s,/var/backups/zodb,/var/backups/moved, /etc/zodbrepl/zodbrepl.yaml")
 
 	p.dist = "/mnt/dist"
 	for _, m := range []*machine.Machine{p.bms2, p.bms1} {
