@@ -57,8 +57,10 @@ func (r *recovery) mayReplace(ctx context.Context, built string, index *filestor
 
 	var loss continuity.Loss
 	signed, wasSigned := continuity.ReadSignature(old, r.zeros, lastRollback(r.chain))
-	if wasSigned && r.follows(ctx, old, result, index) {
-		_, last := endOfFile(old)
+	_, last := endOfFile(old)
+	_, reread := endOfFile(old)
+	isEndKnown := last != 0 && last == reread // a pack would explain the absence of a tid that was misread
+	if wasSigned && isEndKnown && r.follows(ctx, old, result, index) {
 		both := continuity.Recoveries{Earlier: old, Last: last, Signed: signed, Later: result, Chain: r.res.Chain,
 			Rollback: lastRollback(r.chain), Catalog: r.catalog, Zeros: r.zeros}
 		if loss, err = both.FindLoss(ctx); err == nil && loss.Reason == "" {
