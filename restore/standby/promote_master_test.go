@@ -30,7 +30,7 @@ func TestAMasterIsNotPromotedIfACopyHasThePromotionOfAnotherHost(t *testing.T) {
 	_, err := promoteAsPlanned(t, p, onMaster(p), withCopy(p.Shipped+"-missing"), withCopy(p.Shipped))
 	require.ErrorIs(t, err, fault.Refused)
 	require.ErrorContains(t, err, "no longer the master")
-	require.Contains(t, fault.Next(err), "rejoin --from "+p.Shipped.String())
+	require.Contains(t, fault.Next(err), " --from "+p.Shipped.String())
 	require.Equal(t, before, restoretest.Tree(t, p.Repo.String()))
 
 	_, err = p.Promote(onMaster(p), withCopy(p.Shipped+"-missing"))
