@@ -151,7 +151,8 @@ func TestASiteRefillsARepositoryTwice(t *testing.T) {
 	testkit.Long(t, "a year takes seconds")
 	const seed = 2
 	p := simulatedProduct(t)
-	p.Eventful, p.Patches = true, patchesOfYear(seed)
+	p.Eventful = true
+	p.Patches = patchesOfYear(seed)
 	p.History(t, seed)
 }
 
@@ -183,6 +184,7 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"a source is healed after the copy that needs it": 700112,
 		"the end of a chain loses its entry and its data": 900350,
 		"a delta after a gap loses its entry":             910079,
+		"a copy with an acknowledged loss is away":        4,
 		"a retained full backup has a damaged header":     1100854,
 		"only the second copy has a pruned epoch's start": 1300118,
 		"the repository's copy of an old epoch changes":   1300845,

@@ -25,6 +25,7 @@ const (
 	keyOtherHistory = "another history"            // a history.Rule
 	keySourceNoted  = "shipped-from"               // the first entry of an epoch, then the path of Data.fs
 	keySeenStandbys = "seen standbys"              // JSON, which package roster defines
+	keyFoundEpoch   = "found epoch"                // the epoch of the repository, ":", and that of the target
 )
 
 // Warnings returns the tracker of the warnings in a hint, for a caller that logs them itself. It is not for facts.
@@ -138,6 +139,23 @@ func SetSourceNoted(h *Hint, epoch int, data string) {
 
 func sourceNotedValue(epoch int, data string) string {
 	return history.Name{Epoch: epoch}.String() + data
+}
+
+// FoundEpoch returns the epoch in which the first shipment of the epoch own has found the target; 0: not known.
+func FoundEpoch(h Hint, own int) int {
+	text, ok := strings.CutPrefix(h.Told[keyFoundEpoch], strconv.Itoa(own)+":")
+	if !ok {
+		return 0
+	}
+	found, _ := strconv.Atoi(text)
+	return found
+}
+
+// SetFoundEpoch records the answer of FoundEpoch, unless it is known or the target has the epoch own already.
+func SetFoundEpoch(h *Hint, own, found int) {
+	if found < own && FoundEpoch(*h, own) == 0 {
+		h.SetReason(keyFoundEpoch, strconv.Itoa(own)+":"+strconv.Itoa(found))
+	}
 }
 
 // The keys about the file system in the hint about a target, and their values.

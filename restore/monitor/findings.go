@@ -150,7 +150,11 @@ func (s *Status) findAbandoned(ctx context.Context, o StatusOptions, st node.Sta
 		s.addUnread(s.Data, err)
 		return
 	}
-	s.left = standby.FindAbandoned(ctx, data, st, followed, others...)
+	var own backend.Source
+	if len(o.Places) > 0 {
+		own = o.Places[0].Source
+	}
+	s.left = standby.FindAbandoned(ctx, data, st, own, followed, others...)
 	if f := s.left.Finding; f != nil {
 		s.Findings = append(s.Findings, RecordedFinding{Finding: *f})
 	}

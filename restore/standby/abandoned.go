@@ -12,6 +12,7 @@ import (
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/catalog/branch"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -42,9 +43,10 @@ type AbandonedResult struct {
 	followed string          // the name of the followed repository
 }
 
-// FindAbandoned compares repositories with the promotions that led to the Data.fs at the absolute path data. followed
-// may be nil. It reads only those in the mark, and changes nothing. The caller reports a log that cannot be read.
-func FindAbandoned(ctx context.Context, data string, st node.State, followed backend.Source,
+// FindAbandoned compares repositories with the promotions that led to the Data.fs at the absolute path data. own is
+// the repository that this host ships; it and followed may be nil. FindAbandoned reads only those in the mark, and
+// changes nothing. The caller reports a log that cannot be read.
+func FindAbandoned(ctx context.Context, data string, st node.State, own, followed backend.Source,
 	others ...backend.Source) (res AbandonedResult) {
 	m := readMark(data)
 	if m.isEmpty() || st.Role != node.Promoted || st.Zeros[len(st.Zeros)-1].Kind != history.Promoted {
@@ -68,6 +70,8 @@ func FindAbandoned(ctx context.Context, data string, st node.State, followed bac
 		had := m.Epochs[name]
 		if !m.has(name) { // this node has got the earlier promotions from it
 			had = promoted.Previous.Epoch
+		} else if had == 0 && own != nil { // the promotion could not read it
+			had = hints.FoundEpoch(hints.OfTarget(ctx, own, src.String()), promoted.Epoch)
 		}
 		if err := res.examine(ctx, src, st, had, m.Reported); err != nil {
 			res.Unread[src.String()] = fault.New(nil,
@@ -88,7 +92,7 @@ func (r *AbandonedResult) examine(ctx context.Context, src backend.Source, st no
 	}
 	own, epoch := st.Zeros[len(st.Zeros)-1], sight.Line().At.Epoch
 	isSettled := epoch >= own.Epoch
-	if had == 0 && !isSettled { // afterwards, a shipment of this host may have brought it the earlier promotions
+	if had == 0 && !isSettled { // afterwards, a shipment of this host may have delivered the earlier promotions
 		had = epoch
 	}
 

@@ -34,7 +34,7 @@ func TestCommitsThatAnEarlierPromotionHasLeftAreAFindingOnce(t *testing.T) {
 			require.NoError(t, err)
 
 			examine := func() standby.AbandonedResult {
-				left := standby.FindAbandoned(t.Context(), p.Data, p.State(), p.Shipped, p.second)
+				left := standby.FindAbandoned(t.Context(), p.Data, p.State(), nil, p.Shipped, p.second)
 				require.Empty(t, left.Unread)
 				require.Equal(t, c.isOld, left.Finding == nil)
 				if !c.isOld {
@@ -46,7 +46,7 @@ func TestCommitsThatAnEarlierPromotionHasLeftAreAFindingOnce(t *testing.T) {
 			p.MustBackupInto(p.Shipped)
 			require.NoError(t, restoretest.Carry(p.Shipped, p.second))
 			examine().Keep(t.Context(), nil)
-			require.Nil(t, standby.FindAbandoned(t.Context(), p.Data, p.State(), p.Shipped, p.second).Finding)
+			require.Nil(t, standby.FindAbandoned(t.Context(), p.Data, p.State(), nil, p.Shipped, p.second).Finding)
 		})
 	}
 }
