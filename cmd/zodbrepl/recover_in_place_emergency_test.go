@@ -161,6 +161,27 @@ func TestARepeatedRecoveryInPlaceChangesNothing(t *testing.T) {
 	s.requireNoRecords()
 }
 
+func TestBeforeLatestInTheBackupsPassesOverTheEmptyTransactions(t *testing.T) {
+	for _, backup := range []string{"backup", "backup --full"} {
+		t.Run(backup, func(t *testing.T) {
+			s := newBadDay(t, "directory")
+			before := s.read(s.data)
+			s.upload(12, "the last work")
+			s.run(0, "backup")
+			o := clientcache.Options{From: int64(len(s.read(s.data))), Count: clientcache.DefaultQueueSize}
+			require.NoError(t, clientcache.Expire(t.Context(), s.data, o))
+			s.run(0, backup)
+
+			s.run(0, "recover --at before:latest --no-blobs -o out/Data.fs")
+			testkit.RequireSame(t, before, s.read("out/Data.fs"))
+
+			require.NoError(t, os.Remove(s.data))
+			s.run(0, "recover --in-place --at before:latest")
+			requireExpired(t, before, s.data)
+		})
+	}
+}
+
 func TestTheDryRunNamesTheResultOfTheRealRun(t *testing.T) {
 	points := map[string]func(good filestorage.TID) string{
 		"a tid":         filestorage.TID.String,

@@ -45,7 +45,7 @@ func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Conso
 	switch {
 	case v.Latest:
 		err = s.newest(ctx, func(ctx context.Context, source backend.Place, _ catalog.Moment) (err error) {
-			v.TID, err = newestTID(ctx, source)
+			v.TID, err = restore.LastWork(ctx, source)
 			return err
 		})
 		c.ExactAt = moment.Value{TID: v.TID, Before: true}.String()
@@ -70,18 +70,6 @@ func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Conso
 		s.warnOfUnknown()
 	}
 	return s.run(ctx, at, 0)
-}
-
-func newestTID(ctx context.Context, src backend.Source) (filestorage.TID, error) {
-	m, err := restore.FindMoments(ctx, src, 1)
-	if err == nil && (m.Hidden != nil || len(m.Newest) == 0) {
-		err = fault.New(fault.Gap, "the newest transaction of %s is not known", src).Because(m.Hidden).
-			Keeping("nothing was written").Remedy("give its tid: --at before:TID")
-	}
-	if err != nil {
-		return 0, err
-	}
-	return m.Newest[0].TID, nil
 }
 
 // isMissing reports whether another copy may help with an error.
