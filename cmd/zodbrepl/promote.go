@@ -43,7 +43,8 @@ run changes nothing, but runs the --exec command again.
 If the followed repository is missing, empty or unreachable until
 --drain-limit, promote refuses, or asks at a terminal. With --outage-limit it
 continues without that repository. The next backup or ship from this node
-then notifies the old master.
+then notifies the old master. The same holds for another copy with later
+transactions that only recovery.key decrypts: give that key with --key.
 
 A damaged increment, a missing blob or another copy that cannot be read does
 not prevent the promotion. The output lists what is missing or unknown, and

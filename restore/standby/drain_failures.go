@@ -102,6 +102,15 @@ func (p *promotion) refuseUnreadable(repository any, why error) error {
 			fault.Run("promote", "--data", p.Data, "--from", p.s.src, "--outage-limit", "1s"))
 }
 
+// refuseSealed returns the refusal of a promotion that has only writer.key for a copy with later transactions.
+func (p *promotion) refuseSealed(name string) error {
+	return fault.New(ErrUnreadable, "%s has later transactions, which only recovery.key decrypts", name).
+		Keeping("%s", p.kept()).
+		Remedy("to apply them, run promote again, and give the path of recovery.key with --key\n"+
+			"if no other host is the master, you can promote without them, and read them later: %s",
+			fault.Run("promote", "--data", p.Data, "--from", p.s.src, "--outage-limit", "1s"))
+}
+
 // kept returns what a promotion that is refused during its drain has left unchanged.
 func (p *promotion) kept() string {
 	kept := "nothing was promoted, and no server was started"

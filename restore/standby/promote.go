@@ -29,7 +29,8 @@ type PromoteOptions struct {
 	// that cannot be read is among PromoteResult.Unknown.
 	Copies []Copy
 	// MustRead refuses, with ErrUnreadable, if Source is missing, empty, unreachable or not read within DrainLimit, or
-	// if another copy fails while its later transactions are applied. Otherwise the promotion goes on without them.
+	// if another copy has later transactions, and becomes unreachable or needs recovery.key. Otherwise the promotion
+	// goes on without them.
 	MustRead bool
 	// Repository lets a master be promoted whose offer was made at a place that is lost. It is the one that the master
 	// backs up into.
@@ -269,7 +270,7 @@ func (p *promotion) findAbandoned(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(p.DrainLimit, answerLimit))
 	defer cancel()
-	FindAbandoned(ctx, p.Data, st, followed, others...).Keep(ctx, p.Log) // check repeats it, and reports a failure
+	FindAbandoned(ctx, p.Data, st, p.Repository, followed, others...).Keep(ctx, p.Log) // check reports a failure
 }
 
 // findMaster reports whether this node is a master, by its state or by the log of its repository, and then makes its

@@ -224,6 +224,8 @@ func (p *promotion) recordFailures(ctx context.Context, failures []error) error 
 			p.recordUnknown(c.Name, cmp.Or(failures[i], err))
 		case isAhead && isInterrupted && p.MustRead:
 			return p.refuseUnreadable(c.Name, failures[i])
+		case isAhead && errors.Is(failures[i], backend.ErrSealed) && p.MustRead:
+			return p.refuseSealed(c.Name)
 		case isAhead:
 			why := fault.New(nil, "%s has later transactions that cannot be applied", c.Name).Because(failures[i])
 			p.Log.Warn("the promotion continues without the data that could not be applied", "data", p.Data,
@@ -291,8 +293,11 @@ func reading(s *follower, place backend.Place) *follower {
 	other := newFollower(followerOptions{data: s.data, src: place, version: s.version, observer: s.observer,
 		logger: s.logger, now: s.now, queueSize: s.queueSize, blobs: s.blobs.options, promoting: s.promoting,
 		givesUp: s.givesUp, ignoresLater: s.ignoresLater, patience: s.patience})
-	other.state, other.local, other.index = s.state, s.local, s.index
-	other.applied, other.blobs.lacking = s.applied, s.blobs.lacking
+	other.state = s.state
+	other.local = s.local
+	other.index = s.index
+	other.applied = s.applied
+	other.blobs.lacking = s.blobs.lacking
 	return other
 }
 

@@ -281,7 +281,7 @@ func TestCommitsInACopyThatWasNotReadBecomeAFinding(t *testing.T) {
 			require.Len(t, res.Unknown, 1)
 			require.False(t, isAbandoned(t, p.Pair))
 
-			left := standby.FindAbandoned(t.Context(), p.Data, p.State(), p.Shipped, p.second)
+			left := standby.FindAbandoned(t.Context(), p.Data, p.State(), nil, p.Shipped, p.second)
 			require.NotNil(t, left.Finding)
 			require.Contains(t, fault.Next(left.Finding.Err()), "--at "+p.G.LastTID().String())
 			left.Keep(t.Context(), nil)
@@ -290,7 +290,7 @@ func TestCommitsInACopyThatWasNotReadBecomeAFinding(t *testing.T) {
 	}
 }
 
-func TestACopyThatTheKeyDoesNotDecryptIsReportedOnlyIfItHasMore(t *testing.T) {
+func TestACopyThatTheKeyDoesNotDecryptStopsAPromotionOnlyIfItHasMore(t *testing.T) {
 	for name, hasMore := range map[string]bool{"it has more": true, "it has the same": false} {
 		t.Run(name, func(t *testing.T) {
 			p := withSecondTarget(t)
@@ -299,8 +299,15 @@ func TestACopyThatTheKeyDoesNotDecryptIsReportedOnlyIfItHasMore(t *testing.T) {
 				p.stepSecond()
 			}
 
-			res, err := promoteAsPlanned(t, p.Pair, p.options,
-				func(o *standby.PromoteOptions) { o.Copies[0].Place = sealed{p.second} })
+			withWriterKey := func(o *standby.PromoteOptions) { o.Copies[0].Place = sealed{p.second} }
+			res, err := promoteAsPlanned(t, p.Pair, p.options, withWriterKey)
+			if hasMore {
+				require.ErrorIs(t, err, standby.ErrUnreadable)
+				require.Contains(t, fault.Next(err), "recovery.key")
+				require.Equal(t, node.Standby, p.State().Role)
+				res, err = promoteAsPlanned(t, p.Pair, p.options, withWriterKey,
+					func(o *standby.PromoteOptions) { o.MustRead = false })
+			}
 			require.NoError(t, err)
 			require.Equal(t, hasMore, res.Unapplied == 1)
 			require.Equal(t, hasMore, len(res.Missing) > 0)
@@ -314,7 +321,7 @@ func TestAnotherCopyIsExaminedUntilItHasThePromotion(t *testing.T) {
 	_, err := p.Promote(p.options)
 	require.NoError(t, err)
 	examine := func() *finding.Finding {
-		left := standby.FindAbandoned(t.Context(), p.Data, p.State(), p.Shipped, p.second)
+		left := standby.FindAbandoned(t.Context(), p.Data, p.State(), nil, p.Shipped, p.second)
 		left.Keep(t.Context(), nil)
 		return left.Finding
 	}

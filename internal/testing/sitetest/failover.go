@@ -1,6 +1,7 @@
 package sitetest
 
 import (
+	"slices"
 	"strings"
 	"time"
 )
@@ -21,8 +22,10 @@ func (f failover) run() {
 }
 
 // promote requires the standby to end with the newest state, and its dry run to say so. It returns the output.
-func (f failover) promote() (printed string) {
+func (f failover) promote(options ...string) (printed string) {
 	f.note("FAILOVER")
+	line := append([]string{"promote"}, options...)
+	dryRun := slices.Concat(line, []string{"--dry-run"})
 	want := f.newest
 	if want == nil {
 		want = f.newestIn(directory)
@@ -30,13 +33,13 @@ func (f failover) promote() (printed string) {
 	var plan struct {
 		Last string `json:"last_tid"`
 	}
-	f.query(f.standby, &plan, "promote", "--dry-run")
+	f.query(f.standby, &plan, dryRun...)
 	if last := want.lastTID(); !strings.HasSuffix(plan.Last, last) {
-		f.site.run(f.standby, "promote", "--dry-run") // for the trace
+		f.site.run(f.standby, dryRun...) // for the trace
 		f.t.Errorf("newest: the dry run of promote ends with %q, but a copy has %s", plan.Last, last)
 	}
 
-	code, printed := f.site.run(f.standby, "promote")
+	code, printed := f.site.run(f.standby, line...)
 	if code != 0 {
 		f.fail("steps: promote exits with code %d", code)
 	}
