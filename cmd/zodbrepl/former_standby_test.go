@@ -43,7 +43,7 @@ func TestAStatusEndsWithThePromotionOfItsNode(t *testing.T) {
 			s.configure(policy)
 			s.run(0, "backup")
 
-			require.Contains(t, s.run(6, "wait --timeout 10ms"), "no standby has reported")
+			require.Contains(t, s.run(6, "wait --timeout 300ms"), "no standby has reported")
 			require.Contains(t, s.run(3, "retire b"), "is the master")
 			require.Contains(t, s.run(2, "retire c"), "standbys: none")
 

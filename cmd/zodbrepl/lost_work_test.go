@@ -37,6 +37,7 @@ func newFailedSite(t *testing.T, kind string) *failedSite {
 	s.run(0, "backup")
 	s.run(0, "watch B --from READ --once")
 	s.run(0, "promote --data b/Data.fs")
+	require.NoError(t, os.CopyFS("b/repo", os.DirFS("repo"))) // so that a delta follows, also in an encrypted target
 	s.run(0, "backup B -r b/repo --target READ")
 
 	s.upload = blob.ID{OID: 11, TID: restoretest.CommitBlobs(t, s.g, s.blobs, 11)}

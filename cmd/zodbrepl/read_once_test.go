@@ -201,10 +201,11 @@ func TestOnlyASearchKeepsIncrementsInTheScratchDirectory(t *testing.T) {
 		return s3test.Fault{}
 	}
 	for line, want := range map[string]int{
-		"recover -r READ --at latest -o out/1.fs --blobs out/blobs":      0,
-		"ls /docs -r READ --scratch SCRATCH":                             1, // the Data.fs
-		"dump /docs/a.pdf -r READ --at FIRST -o 1.pdf --scratch SCRATCH": 1,
-		"dump /docs/a.pdf -r READ -o 2.pdf --scratch SCRATCH":            2,
+		"recover -r READ --at latest -o out/1.fs --blobs out/blobs":               0,
+		"ls /docs -r READ --scratch SCRATCH":                                      1, // the Data.fs
+		"dump /docs/a.pdf -r READ --at before:REMOVAL -o 1.pdf --scratch SCRATCH": 1,
+		"dump /docs/a.pdf -r READ --at FIRST -o 2.pdf --scratch SCRATCH":          2, // for a tid within an increment
+		"dump /docs/a.pdf -r READ -o 3.pdf --scratch SCRATCH":                     2,
 	} {
 		s.memory.With(func(*s3test.Contents) { most = 0 })
 		s.run(0, line)
