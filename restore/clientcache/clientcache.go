@@ -3,7 +3,7 @@
 // A client that connects asks the server what has changed since the last transaction that it has seen. The server
 // answers from its last invalidation-queue-size transactions, and never notices that it does not have the client's. So
 // the client goes on showing a commit that is gone. If the queue does not reach back to that transaction, the client
-// drops its cache. Expire brings that about with a queue's worth of empty transactions, which store no object:
+// drops its cache. So Expire appends as many empty transactions, which store no object, as the queue holds:
 //
 //	count := clientcache.QueueSize(data, setting)
 //	err := clientcache.Expire(ctx, data, clientcache.Options{From: position, Lost: tid, Count: count})

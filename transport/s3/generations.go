@@ -215,7 +215,8 @@ func (s search) newest(ctx context.Context) (*download, bookmark, error) {
 		d, at = later, number
 	}
 
-	mark.generation, mark.read = at, now
+	mark.generation = at
+	mark.read = now
 	s.in.setBookmark(s.file, mark)
 	return d, mark, nil
 }

@@ -34,7 +34,7 @@ type Keeper struct {
 	HintLock   *sync.Mutex // the same for all targets of a command, because their keepers share a hint
 }
 
-// AfterShipment brings the record up to date. The target must have everything.
+// AfterShipment updates the record. The target must have everything.
 func (k Keeper) AfterShipment(ctx context.Context) {
 	k.renew(ctx, lastWritten(ctx, k.Repository, k.Name), occasion{isShipped: true})
 }
