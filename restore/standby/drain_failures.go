@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/restore/node"
@@ -95,19 +96,13 @@ func (p *promotion) needsSource() bool {
 // refuseUnreadable returns the refusal of a promotion that cannot read a repository to its end. The reason is only
 // quoted, so that it changes neither the exit code nor the advice.
 func (p *promotion) refuseUnreadable(repository any, why error) error {
+	first := "make the repository readable, or raise --drain-limit if it is slow, and run promote again"
+	if errors.Is(why, backend.ErrSealed) {
+		first = "run promote again, and give the path of recovery.key with --key"
+	}
 	return fault.New(ErrUnreadable, "%s may have transactions that this node has not applied: %v", repository, why).
 		Keeping("%s", p.kept()).
-		Remedy("make the repository readable, or raise --drain-limit if it is slow, and run promote again\n"+
-			"if it is lost, and no other host is the master, promote with what can be read: %s",
-			fault.Run("promote", "--data", p.Data, "--from", p.s.src, "--outage-limit", "1s"))
-}
-
-// refuseSealed returns the refusal of a promotion that has only writer.key for a copy with later transactions.
-func (p *promotion) refuseSealed(name string) error {
-	return fault.New(ErrUnreadable, "%s has later transactions, which only recovery.key decrypts", name).
-		Keeping("%s", p.kept()).
-		Remedy("to apply them, run promote again, and give the path of recovery.key with --key\n"+
-			"if no other host is the master, you can promote without them, and read them later: %s",
+		Remedy("%s\nif it is lost, and no other host is the master, promote with what can be read: %s", first,
 			fault.Run("promote", "--data", p.Data, "--from", p.s.src, "--outage-limit", "1s"))
 }
 

@@ -222,10 +222,8 @@ func (p *promotion) recordFailures(ctx context.Context, failures []error) error 
 		switch {
 		case err != nil:
 			p.recordUnknown(c.Name, cmp.Or(failures[i], err))
-		case isAhead && isInterrupted && p.MustRead:
+		case isAhead && p.MustRead && (isInterrupted || errors.Is(failures[i], backend.ErrSealed)):
 			return p.refuseUnreadable(c.Name, failures[i])
-		case isAhead && errors.Is(failures[i], backend.ErrSealed) && p.MustRead:
-			return p.refuseSealed(c.Name)
 		case isAhead:
 			why := fault.New(nil, "%s has later transactions that cannot be applied", c.Name).Because(failures[i])
 			p.Log.Warn("the promotion continues without the data that could not be applied", "data", p.Data,

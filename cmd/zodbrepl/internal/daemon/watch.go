@@ -31,7 +31,7 @@ func LookOut(ctx context.Context, n *notify.Notifier, h *monitor.Health) (end fu
 }
 
 // troubleOf returns why a watch is unhealthy. That is not known until it has had the time to become healthy. A watch
-// that is stopping counts as healthy: after a handover it starts the ZEO server, and it reports a failure when it exits.
+// that is stopping counts as healthy: after a handover it starts the ZEO server, and reports a failure when it exits.
 func troubleOf(r monitor.Report, maxLag time.Duration, begun time.Time) (trouble error, isKnown bool) {
 	switch {
 	case r.Lag == nil && time.Since(begun) < maxLag, r.Reason == monitor.ReasonStopping:
