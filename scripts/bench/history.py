@@ -95,10 +95,12 @@ class History:
         """What makes a standby of the promoted node again, and takes the promotion out of the log."""
         log, state = os.path.join(self.target, "log"), standby + ".zodbrepl"
         entries = set(os.listdir(log))
+        size = os.path.getsize(standby)
         shutil.copy(state, state + ".before")
 
         def run():
             shutil.copy(state + ".before", state)
+            os.truncate(standby, size)  # the promotion has appended empty transactions
             for entry in set(os.listdir(log)) - entries:
                 os.remove(os.path.join(log, entry))
         return run
