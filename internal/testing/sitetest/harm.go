@@ -93,8 +93,9 @@ func (s *site) injure(n need, h harm, fraction float64) injury {
 		f.Content = strings.Repeat("x", len(f.Content))
 	case frozen:
 		f.Frozen = true
-	case unlocked:
+	case unlocked: // no lock can be shortened: the object was written again
 		f.LockedUntil = time.Time{}
+		f.Written = time.Now()
 	}
 	if s.put(n.path(), f); h == removed {
 		s.remove(n.path())

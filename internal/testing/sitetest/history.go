@@ -121,14 +121,22 @@ func (h history) catchUp() {
 	}
 }
 
-// cleanUp removes the oldest chain from a copy behind the product's back, if another copy can give it.
+// cleanUp removes the oldest chain from a copy behind the product's back, if another copy can give it. In a bucket
+// that denies deletions, that chain may have expired: then its removal is the work of the lifecycle rule.
 func (h history) cleanUp() {
 	h.pass(day)
 	var injuries []injury
-	files := h.oldestChain(pick(h, h.stores()...))
+	where := pick(h, h.stores()...)
+	files := h.oldestChain(where)
 	if !slices.ContainsFunc(files, func(n need) bool { return len(h.sources(n, h.stores()...)) < 2 }) {
+		expired := h.expired(where)
 		for _, n := range files {
 			injuries = append(injuries, h.injure(n, removed, 0))
+		}
+		for _, end := range expired {
+			h.endClaims(func(c claim) bool {
+				return c.where == where && c.Content != nil && c.Content.Full == end.Content.Full && h.isGone(c)
+			})
 		}
 	}
 	h.settle(injuries...)

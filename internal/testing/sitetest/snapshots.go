@@ -14,11 +14,12 @@ type hostSnapshot struct {
 	files  map[string]file
 	claims map[string]claim
 	db     database
+	first  string // the oldest chain that its repository has had
 }
 
 func (h setback) takeSnapshot(host string) hostSnapshot {
 	h.note("SNAPSHOT of %s", host)
-	s := hostSnapshot{host, maps.Clone(h.files), maps.Clone(h.claims), h.db}
+	s := hostSnapshot{host, maps.Clone(h.files), maps.Clone(h.claims), h.db, h.first[host+repository]}
 	maps.DeleteFunc(s.files, func(path string, _ file) bool { return !strings.HasPrefix(path, host+"/") })
 	maps.DeleteFunc(s.claims, func(_ string, c claim) bool { return c.where != host+repository })
 	return s
@@ -37,6 +38,7 @@ func (h setback) revert(to hostSnapshot) {
 	}
 	maps.DeleteFunc(h.claims, func(_ string, c claim) bool { return c.where == to.host+repository })
 	maps.Copy(h.claims, to.claims)
+	h.first[to.host+repository] = to.first
 	h.isDisturbed = true
 	h.scan()
 }
