@@ -76,7 +76,7 @@ func TestNoPatchIsSentOntoABaseInDoubt(t *testing.T) {
 func TestNoPatchIsSentAfterAFailedDrill(t *testing.T) {
 	s := newPacking(t, "encrypted directory", 1)
 	s.change(s.stored("deltafsz$")[0], flipMiddle)
-	s.run(4, "drill -r READ")
+	s.run(4, "drill -r READ --scratch out")
 	s.day()
 	s.requireForms("READ", "WpW")
 	s.requireRecovered("-r READ")

@@ -134,7 +134,7 @@ func TestNoCommandDownloadsAFileTwice(t *testing.T) {
 		"dump /docs/a.pdf -r READ -o out/1.pdf", "dump /docs/a.pdf -r READ --at FIRST -o out/2.pdf",
 		"export /docs/a.pdf -r READ -o out/1.zexp", "export --removed-in REMOVAL -r READ -o out/2.zexp",
 		"find a.pdf -r READ", "du -r READ", "du -r READ --since FIRST",
-		"drill -r READ --nice none")
+		"drill -r READ --nice none --scratch SCRATCH")
 
 	files, again := s.count(func() {
 		p := s.start("serve --zeo ./socket -r READ --at SECOND")

@@ -54,7 +54,7 @@ func TestNoKeyOfAVersionedBucketGrowsWithTime(t *testing.T) {
 		s.wait(time.Hour)
 		s.addBlobs(1)
 		s.run(0, "backup")
-		s.run(0, "drill -r READ --config standby.yaml")
+		s.run(0, "drill -r READ --config standby.yaml --scratch out")
 		s.run(0, "prune -r READ --keep-last 1 --config standby.yaml") // the standby holds a chain on some days
 		if day%2 == 0 {
 			s.run(0, "watch --once"+meteredStandby)
@@ -108,7 +108,7 @@ func TestAStatusThatHasMovedIsCurrentAndCostsNoMoreRequests(t *testing.T) {
 
 	for range 3 {
 		s.age(writesPerKey)
-		s.run(0, "drill -r READ --config standby.yaml") // it changes the news
+		s.run(0, "drill -r READ --config standby.yaml --scratch out") // it changes the news
 		commit()
 		s.run(0, "wait --timeout 1m")
 	}

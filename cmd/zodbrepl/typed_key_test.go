@@ -25,7 +25,7 @@ func TestADrillUsesItsKeyOrFails(t *testing.T) {
 		require.Contains(t, out, "is encrypted with the key", command)
 		require.NotContains(t, out, "all good", command)
 	}
-	require.Contains(t, s.run(0, "drill -r repo --key keys/recovery.key"), "the key opens a target, but")
+	require.Contains(t, s.run(0, "drill -r repo --key keys/recovery.key --scratch out"), "the key opens a target, but")
 	require.Empty(t, s.stored("/drills/"))
 
 	for _, line := range []string{"verify --key keys/recovery.key", "verify -r repo --key keys/writer.key",
@@ -70,7 +70,7 @@ func TestADrillWithWriterKeyReadsTheRepositoryAndSaysSo(t *testing.T) {
 	s.run(0, "backup --key keys/writer.key")
 	require.NoError(t, os.Rename(s.dir, s.dir+".away"))
 
-	for _, command := range []string{"drill -v", "drill -v -r repo"} {
+	for _, command := range []string{"drill -v", "drill -v -r repo --scratch out"} {
 		out := s.run(0, command+" --key keys/writer.key")
 		require.Contains(t, out, "a writer.key cannot decrypt", command)
 		require.Contains(t, out, "repo, which is not encrypted", command)
