@@ -46,7 +46,8 @@ func TestThePairOfTheREADMESurvivesItsShare(t *testing.T) {
 		s.runbook("Failover: the master is lost")
 		s.follow(promotion)
 		s.bms2.OK("systemctl start zodbrepl@main")
-		require.Equal(s.t, delivered, s.database(s.bms2))
+		require.Equal(s.t, delivered,
+			s.bms2.OK("cd $(mktemp -d) && cp -r /srv/zeo/Data.fs /srv/zeo/blobs . && "+cutEmptyEnd+" && "+hashes))
 
 		s.commit(s.bms2, "blob plain")
 		s.bms1.Cable(true)

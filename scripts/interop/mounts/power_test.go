@@ -27,6 +27,7 @@ recover() {
 	has out || [ "$(of out)" = "$old" ]
 }
 stored() { for copy in repo target; do recover $copy; has out; done; }
+promoted() { rm -rf out; cp -r standby out; (cd out && ` + cutEmptyEnd + `); has out; }
 verify() { zodbrepl verify -r repo; zodbrepl verify -r target; }
 refused() { code=0; "$@" || code=$?; [ $code = 3 ]; }
 `
@@ -65,7 +66,7 @@ var operations = []operation{
 			until [ $(cat repo/hints/live* | grep -o $tid | wc -l) = 2 ]; do sleep 1; done`},
 	{name: "promotion", prepare: "kill -KILL $(head -1 repo/zodbrepl.live.lock)",
 		run: "zodbrepl promote -f standby/Data.fs",
-		result: "has standby; refused watch; refused zodbrepl ship -r repo --target target; " +
+		result: "promoted; refused watch; refused zodbrepl ship -r repo --target target; " +
 			"zodbrepl verify -r target"},
 }
 

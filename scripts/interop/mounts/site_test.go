@@ -122,6 +122,11 @@ func (s *site) until(host *guest.Guest, script string) {
 // hashes prints those of the database in the current directory.
 const hashes = `find Data.fs blobs -name Data.fs -o -name '*.blob' | sort | xargs md5sum`
 
+// cutEmptyEnd removes the 100 empty transactions of a promotion from the Data.fs in the current directory. It fails
+// if they are not there.
+const cutEmptyEnd = `[ $(tail -c 7000 Data.fs | grep -ao 'drop their caches' | wc -l) = 100 ] &&
+	truncate -s -7000 Data.fs`
+
 func (s *site) database(host *guest.Guest) string { return host.OK("cd /srv/zeo; " + hashes) }
 
 // follows waits until a standby has the Data.fs and the blobs of its master.
