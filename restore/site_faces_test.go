@@ -128,7 +128,18 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 		all.WriteString(f.Text + "\n")
 	}
 	require.Equal(s.t, triage.Worst(levels...), v.Level)
+	// Only the first backup after a handover has the time of any lag: then the own repository must be reported too.
+	overdue := all.String()
+	if p := status.Promotion; p != nil && p.Handover {
+		late := status.Check(monitor.Limits{Age: time.Hour, Lag: time.Hour}, p.Time.Add(time.Hour+time.Minute))
+		for _, f := range late.Findings {
+			overdue += f.Text + "\n"
+		}
+	}
 	for i, c := range status.Copies {
+		if i == 0 && c.Problem != "" && strings.Contains(overdue, c.Where+" has had no backup of the new master") {
+			continue
+		}
 		shown := c.Problem
 		was := s.state(h).Condition
 		if was.Name == node.ConditionSuperseded && was.Message == status.Condition.Message &&
@@ -141,7 +152,11 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 		}
 	}
 	if status.Condition.Next != "" && status.Condition.Name != node.ConditionBehind { // that is a matter of its age
-		require.Contains(s.t, all.String(), status.Condition.Message)
+		reported, message := all.String(), status.Condition.Message
+		if len(status.Copies) > 0 && strings.Contains(message, "not yet recorded in "+status.Copies[0].Where) {
+			reported = overdue
+		}
+		require.Contains(s.t, reported, message)
 	}
 	own, log := max(s.state(h).Epoch(), 1), s.newest(s.followed(h)).Head.Epoch
 	if h.own != nil && log > own && !s.cutOff(h) {
