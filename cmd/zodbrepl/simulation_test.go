@@ -145,15 +145,25 @@ func TestASiteSurvivesAnyYear(t *testing.T) {
 	}
 }
 
-// In this year, a master fills its repository from a target, and again after rejoin has set it aside. The seed holds
-// as long as History draws the same events.
-func TestASiteRefillsARepositoryTwice(t *testing.T) {
-	testkit.Long(t, "a year takes seconds")
-	const seed = 2
-	p := simulatedProduct(t)
-	p.Eventful = true
-	p.Patches = patchesOfYear(seed)
-	p.History(t, seed)
+// These years are drawn as those of TestASiteSurvivesAnyYear. The seeds hold as long as History draws the same events.
+func TestASiteSurvivesRareEventfulYears(t *testing.T) {
+	testkit.Long(t, "each year takes seconds")
+	for name, seed := range map[string]uint64{
+		"a repository is filled again after a rejoin":  2,
+		"a copy with an acknowledged loss is away":     4,
+		"a delta after a gap loses its entry":          910079,
+		"an expired chain leaves a bucket by its rule": 920169,
+		"a snapshot is from before the first backup":   920197,
+		"a deep base of a patch loses its lock":        920201,
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := simulatedProduct(t)
+			p.Eventful = true
+			p.Uneven = seed%2 == 1
+			p.Patches = patchesOfYear(seed)
+			p.History(t, seed)
+		})
+	}
 }
 
 // Each of these years has a rare coincidence. The seeds hold as long as History draws the same events.
@@ -183,11 +193,6 @@ func TestASiteSurvivesRareYears(t *testing.T) {
 		"each backup of a packed blob is damaged":         700070,
 		"a source is healed after the copy that needs it": 700112,
 		"the end of a chain loses its entry and its data": 900350,
-		"a delta after a gap loses its entry":             910079,
-		"a copy with an acknowledged loss is away":        4,
-		"an expired chain leaves a bucket by its rule":    920169,
-		"a snapshot is from before the first backup":      920197,
-		"a deep base of a patch loses its lock":           920201,
 		"a retained full backup has a damaged header":     1100854,
 		"only the second copy has a pruned epoch's start": 1300118,
 		"the repository's copy of an old epoch changes":   1300845,
