@@ -22,7 +22,6 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 )
@@ -171,10 +170,6 @@ func (s *site) requireOnePast(h *siteHost) {
 	require.GreaterOrEqual(s.t, int64(len(b)), st.Applied.Position)
 	require.True(s.t, s.histories[st.Applied.Boundary.Boundary][sha256.Sum256(b[:st.Applied.Position])],
 		"the Data.fs of %s is nobody's past at entry %s", h.name, st.Applied.Entry.Name)
-	if st.Condition.Name == node.ConditionDiverged &&
-		clientcache.HasOnlyEmptyEnd(context.Background(), h.data, st.Applied.Position) {
-		return // its promotion has died after the empty transactions, and another host has won
-	}
 	if st.Next == nil && (st.Promoting == nil || st.Promoting.Entry == nil) { // else it may have empty transactions
 		require.EqualValues(s.t, st.Applied.Position, len(b), "bytes on %s that nobody announced", h.name)
 	}

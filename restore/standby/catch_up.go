@@ -74,7 +74,7 @@ func (s *follower) step(ctx context.Context, v history.Verdict, sight history.Si
 	case history.RecordPromoted:
 		return s.recordPromoted(ctx, v, func() node.PromotionReport { return node.PromotionReport{} })
 	case history.RecordStandby:
-		return s.recordStandby(v)
+		return s.recordStandby(ctx, v)
 	}
 	return incremental.Refusal(v)
 }

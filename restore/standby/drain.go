@@ -82,7 +82,7 @@ func (p *promotion) run(ctx context.Context) error {
 				return err
 			}
 		case history.RecordStandby:
-			if err := p.s.recordStandby(v); err != nil || v.Error() != nil {
+			if err := p.s.recordStandby(ctx, v); err != nil || v.Error() != nil {
 				return errors.Join(v.Error(), err)
 			}
 		default:

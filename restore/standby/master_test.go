@@ -9,9 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 	"zodbrepl/restore/standby"
@@ -153,6 +155,55 @@ func TestTwoPromotionsOfOneEpochHaveOneWinner(t *testing.T) {
 	_, err = p.Watch()
 	require.NoError(t, err)
 	require.Equal(t, other.State().Applied.Entry, p.State().Applied.Entry)
+}
+
+// A promotion without the repository dies after its empty transactions, and another standby is promoted in it.
+func TestTheLoserOfAPromotionFollowsWithoutItsEmptyTransactions(t *testing.T) {
+	for name, c := range map[string]struct {
+		points       []string
+		hasCommitted bool
+	}{
+		"some are written":       {points: []string{"expiring"}},
+		"all are written":        {points: []string{"expired"}},
+		"the next run dies too":  {points: []string{"expired", "unexpired"}},
+		"a server has committed": {points: []string{"expired"}, hasCommitted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := restoretest.Following(t)
+			other := p.Node("other", p.Shipped)
+			_, err := other.Watch()
+			require.NoError(t, err)
+			dieAt := func(point string, source backend.Dir) {
+				ctx := crashpoint.With(t.Context(), func(at string) {
+					if at == point {
+						panic(restoretest.ErrCrash)
+					}
+				})
+				o := standby.PromoteOptions{Data: p.Data, Source: source, Now: p.Now, QueueSize: 101}
+				require.PanicsWithValue(t, restoretest.ErrCrash, func() { _, _ = standby.Promote(ctx, o) })
+			}
+			dieAt(c.points[0], backend.Dir(t.TempDir()+"/away"))
+			_, err = other.Promote()
+			require.NoError(t, err)
+			other.Write(1)
+			other.MustBackupInto(p.Shipped)
+			for _, point := range c.points[1:] {
+				dieAt(point, p.Shipped)
+			}
+
+			if c.hasCommitted {
+				p.Write(1)
+				own := p.StandbyBytes()
+				_, err = p.Watch()
+				require.ErrorIs(t, err, fault.Diverged)
+				restoretest.RequireSame(t, own, p.StandbyBytes())
+				return
+			}
+			_, err = p.Watch()
+			require.NoError(t, err)
+			restoretest.RequireSame(t, other.StandbyBytes(), p.StandbyBytes())
+		})
+	}
 }
 
 // The state of a promoted node does not follow its backups. A second promotion continues them nevertheless.

@@ -25,6 +25,7 @@ import (
 //	begun       the log has the promoted entry: this node is the master, though its state does not say so yet
 //	expiring    Data.fs has some of its empty transactions, or with "expired" all: see clientcache.Expire
 //	promoted    the state says so. If it was a watch, the next one starts the ZEO server
+//	unexpired   another host has won, and Data.fs has no empty transactions any more: the next run ends the promotion
 //
 // A promotion may be continued in another repository, whose newest epoch is a different one. Until its entry is kept,
 // it then aims at the next epoch of that repository. Afterwards it cannot change: a log may have the entry.
@@ -210,9 +211,22 @@ func (s *follower) expireCaches(ctx context.Context, report node.PromotionReport
 	return clientcache.Expire(ctx, s.data, o)
 }
 
-// recordStandby ends a promotion that another host has won, or an offer that was withdrawn.
-func (s *follower) recordStandby(v history.Verdict) error {
+// recordStandby ends a promotion that another host has won, or an offer that was withdrawn. It cuts off the empty
+// transactions of that promotion, unless a server has committed after them.
+func (s *follower) recordStandby(ctx context.Context, v history.Verdict) error {
 	s.logger.Warn("a promotion of this node has ended without effect", "data", s.data, "reason", v.Text())
+	// Before the state forgets the promotion, which is what explains these transactions after a crash.
+	at := s.state.current.Applied.Position
+	if s.local.ownTail && clientcache.HasOnlyEmptyEnd(ctx, s.data, at) {
+		if err := s.local.keepTail(at); err != nil {
+			return err
+		}
+		if err := s.local.cut(); err != nil {
+			return err
+		}
+		crashpoint.At(ctx, "unexpired")
+	}
+
 	st := s.state.current
 	st.Promoting = nil
 	if err := s.state.write(st); err != nil || !s.local.ownTail {
