@@ -80,9 +80,6 @@ func (h TxnHeader) HeaderLen() int64 {
 	return TxnHeaderSize + int64(h.UserLen) + int64(h.DescriptionLen) + int64(h.ExtensionLen)
 }
 
-// IsEmpty reports whether the transaction stores no object.
-func (h TxnHeader) IsEmpty() bool { return int64(h.Length) == h.HeaderLen() }
-
 // RecordLen returns the bytes of the whole transaction, with the repeated length. Call Validate first: an unchecked
 // Length may overflow it.
 func (h TxnHeader) RecordLen() int64 { return int64(h.Length) + trailerSize }

@@ -50,6 +50,20 @@ func (f *File) LoadIndex(path string) (*Index, int64, error) {
 	return x, pos, nil
 }
 
+// IndexAt returns the index at the commit boundary end of a file that is named by its path. It continues the index
+// file beside it, or reads all of f if that is missing, unusable or later than end. Its errors are those of
+// ExtendIndex.
+func (f *File) IndexAt(ctx context.Context, end int64) (*Index, error) {
+	x, from, err := f.LoadIndex(f.name + ".index")
+	if err != nil || from > end {
+		x, from = &Index{}, MagicSize
+	}
+	if err := f.ExtendIndex(ctx, x, from, end); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
 // fits fails with ErrStaleIndex, or with a *CorruptError, when it finds that x, saved at pos, is not an index of f.
 func (f *File) fits(x *Index, pos int64) error {
 	size, err := f.Size()

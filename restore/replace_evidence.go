@@ -22,7 +22,7 @@ type surplus struct {
 	// unread is the failure to read an increment that may have some of the tids.
 	unread error
 
-	omitsEmpty bool // transactions that store no object
+	omitsEmpty bool // transactions that change no object
 }
 
 const (

@@ -189,7 +189,7 @@ func (s *site) requireEmptyEnd(h *siteHost) {
 	last, count := report.LastTID, 0
 	for txn, err := range f.Transactions(report.Position) {
 		require.NoError(s.t, err)
-		if txn.Length != uint64(txn.HeaderLen()) {
+		if !txn.IsEmpty() {
 			break // a server was started before the promotion's last step
 		}
 		require.Greater(s.t, txn.TID, last)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/fixtures"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/clientcache"
@@ -162,20 +163,31 @@ func TestARepeatedRecoveryInPlaceChangesNothing(t *testing.T) {
 }
 
 func TestBeforeLatestInTheBackupsPassesOverTheEmptyTransactions(t *testing.T) {
-	for _, backup := range []string{"backup", "backup --full"} {
-		t.Run(backup, func(t *testing.T) {
+	for _, step := range []string{"backup", "backup --full", "pack"} {
+		t.Run(step, func(t *testing.T) {
 			s := newBadDay(t, "directory")
 			before := s.read(s.data)
 			s.upload(12, "the last work")
 			s.run(0, "backup")
 			o := clientcache.Options{From: int64(len(s.read(s.data))), Count: clientcache.DefaultQueueSize}
 			require.NoError(t, clientcache.Expire(t.Context(), s.data, o))
-			s.run(0, backup)
+			if step == "pack" { // the last of them then has the root's data
+				last := s.lastTID()
+				g, err := fixtures.Open(s.data, fixtures.Options{})
+				require.NoError(t, err)
+				require.NoError(t, errors.Join(g.Pack(last+1), g.Close()))
+				require.Equal(t, last, s.lastTID())
+				s.run(0, "backup")
+			} else {
+				s.run(0, step)
+			}
 
 			s.run(0, "recover --at before:latest --no-blobs -o out/Data.fs")
 			testkit.RequireSame(t, before, s.read("out/Data.fs"))
 
-			require.NoError(t, os.Remove(s.data))
+			if step != "pack" { // a Data.fs that ends with empty transactions is refused
+				require.NoError(t, os.Remove(s.data))
+			}
 			s.run(0, "recover --in-place --at before:latest")
 			requireExpired(t, before, s.data)
 		})

@@ -64,7 +64,7 @@ func (p *inPlace) refuseEmptyLatest(ctx context.Context) error {
 	}
 	return fault.New(fault.Refused, "before:latest would undo no work: %s ends with empty transactions, as after a "+
 		"promotion or a recovery", p.output).Keeping("Data.fs is unchanged").
-		Remedy("to undo the last commit that stores an object, of %s: %s", fault.Time(work.Time()),
+		Remedy("to undo the last commit that changes an object, of %s: %s", fault.Time(work.Time()),
 			fault.Run("recover", "--at", moment.Value{TID: work, Before: true}.String()))
 }
 

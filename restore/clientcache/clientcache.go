@@ -3,12 +3,15 @@
 // A client that connects asks the server what has changed since the last transaction that it has seen. The server
 // answers from its last invalidation-queue-size transactions, and never notices that it does not have the client's. So
 // the client goes on showing a commit that is gone. If the queue does not reach back to that transaction, the client
-// drops its cache. So Expire appends as many empty transactions, which store no object, as the queue holds:
+// drops its cache. So Expire appends as many empty transactions, which change no object, as the queue holds:
 //
 //	count := clientcache.QueueSize(data, setting)
 //	err := clientcache.Expire(ctx, data, clientcache.Options{From: position, Lost: tid, Count: count})
 //
-// They are ordinary commits of the master: backups and standbys get them, and a pack drops them.
+// They are ordinary commits of the master, so backups and standbys get them. A pack drops a transaction without a
+// current record. If it dropped them all, the server's last tid would go back, and each client would refuse the server
+// after its next restart. So the last one has a record for the root: as in an undo, a back pointer to its unchanged
+// data.
 package clientcache
 
 import (
@@ -84,10 +87,13 @@ func expire(ctx context.Context, data string, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	first := max(filestorage.TIDFromTime(now), last+1, o.Lost+1)
 	var b []byte
-	for i := range o.Count - present {
-		b = appendEmpty(b, first+filestorage.TID(i))
+	if missing := o.Count - present; missing > 0 {
+		root, err := findRoot(ctx, osf, data, end.End)
+		if err != nil {
+			return err
+		}
+		b = encode(end.End, max(filestorage.TIDFromTime(now), last+1, o.Lost+1), missing, root)
 	}
 
 	half := len(b) / 2
@@ -134,15 +140,29 @@ func emptyEnd(file *filestorage.File, end int64, o Options) (last filestorage.TI
 	return last, count, nil
 }
 
-func appendEmpty(b []byte, tid filestorage.TID) []byte {
-	h := filestorage.TxnHeader{TID: tid, Status: filestorage.StatusCommitted, DescriptionLen: uint16(len(Description))}
-	h.Length = uint64(h.HeaderLen())
-	b = append(h.Append(b), Description...)
-	return binary.BigEndian.AppendUint64(b, h.Length)
+// encode returns count empty transactions for the position pos, with the tids from first on. The last one points back
+// to the record at the position root, unless that is 0.
+func encode(pos int64, first filestorage.TID, count int, root int64) (b []byte) {
+	for i := range count {
+		tid := first + filestorage.TID(i)
+		var record []byte
+		if i == count-1 && root != 0 {
+			record = filestorage.DataHeader{OID: filestorage.RootOID, TID: tid, TxnPos: uint64(pos) + uint64(len(b)),
+				Prev: uint64(root), Back: uint64(root)}.Append(nil)
+		}
+
+		h := filestorage.TxnHeader{TID: tid, Status: filestorage.StatusCommitted,
+			DescriptionLen: uint16(len(Description))}
+		h.Length = uint64(h.HeaderLen()) + uint64(len(record))
+		b = append(h.Append(b), Description...)
+		b = append(b, record...)
+		b = binary.BigEndian.AppendUint64(b, h.Length)
+	}
+	return b
 }
 
 // HasOnlyEmptyEnd reports whether the Data.fs at the path data has bytes after the position from, and Expire may have
-// written all of them: they hold no commit that stores an object. A file that cannot be read does not qualify.
+// written all of them: they hold no commit that changes an object. A file that cannot be read does not qualify.
 func HasOnlyEmptyEnd(ctx context.Context, data string, from int64) bool {
 	file, closer, err := filestorage.Open(data)
 	if err != nil {

@@ -84,6 +84,8 @@ func TestAnInterruptedExpiryIsFinishedAndNotRepeated(t *testing.T) {
 			for range 2 {
 				require.NoError(t, Expire(at(now.Add(-time.Hour)), data, o)) // the clock has gone back
 				require.Len(t, appended(t, data, size), 101)
+				_, root := lastRoot(t, data)
+				require.NotEmpty(t, root)
 			}
 		})
 	}

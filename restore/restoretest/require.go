@@ -114,18 +114,44 @@ func RequireExpired(t require.TestingT, want, got []byte) {
 	require.NoError(t, CheckExpired(want, got))
 }
 
-// CheckExpired is RequireExpired for a caller that reports the error itself.
+// CheckExpired is RequireExpired for a caller that reports the error itself. It finds the root without an index.
 func CheckExpired(want, got []byte) error {
-	const size = filestorage.TxnHeaderSize + len(clientcache.Description) + 8
-	end, ok := bytes.CutPrefix(got, want)
-	if !ok || len(end) != clientcache.DefaultQueueSize*size {
-		return fmt.Errorf("%d bytes are not the expected %d and the empty transactions", len(got), len(want))
+	if !bytes.HasPrefix(got, want) {
+		return fmt.Errorf("%d bytes do not begin with the expected %d", len(got), len(want))
 	}
-	for txn := range slices.Chunk(end, size) {
-		var h filestorage.TxnHeader
-		if h.Decode(txn); !h.IsEmpty() || h.RecordLen() != int64(size) {
-			return fmt.Errorf("the transaction %s after the expected bytes is not empty", h.TID)
+	var root uint64
+	var count int
+	var appended []filestorage.Record
+	var last int64
+	c := filestorage.NewChecker("Data.fs", 0)
+	c.OnTransaction = func(pos int64, _ filestorage.TxnHeader) error {
+		if last = pos; pos >= int64(len(want)) {
+			count++
 		}
+		return nil
 	}
-	return nil
+	c.OnRecord = func(r filestorage.Record, _ []byte) error {
+		if count > 0 {
+			appended = append(appended, r)
+		} else if r.OID == filestorage.RootOID {
+			root = uint64(r.Pos)
+		}
+		return nil
+	}
+	_, _ = c.Write(got) // Close returns its error
+	if err := c.Close(); err != nil {
+		return err
+	}
+
+	switch {
+	case count != clientcache.DefaultQueueSize:
+		return fmt.Errorf("%d transactions follow the expected bytes", count)
+	case root == 0 && len(appended) == 0:
+		return nil
+	case len(appended) == 1 && appended[0].DataHeader == filestorage.DataHeader{OID: filestorage.RootOID,
+		TID: c.Extent().Last, TxnPos: uint64(last), Prev: root, Back: root}:
+		return nil
+	}
+	return fmt.Errorf("only the last transaction must have a record, which points to the root at %d: %+v", root,
+		appended)
 }

@@ -90,8 +90,8 @@ func appliedFull(ctx context.Context, log *history.Log, st node.State) *history.
 }
 
 // isReplacedBy reports whether a full backup, which may be nil, came after the entry and the last transaction of a
-// node. The full may still end earlier: a pack removes empty transactions, such as those of a promotion. A commit
-// after the full's time is not replaced: it may be from the journal of the entry before.
+// node. The full may still end earlier: a pack removes transactions without records. A commit after the full's
+// time is not replaced: it may be from the journal of the entry before.
 func isReplacedBy(full *history.Entry, entry history.Ref, last filestorage.TID) bool {
 	return full != nil && entry != (history.Ref{}) && entry.Compare(full.Name) < 0 &&
 		!last.Time().Truncate(time.Second).After(full.Created)

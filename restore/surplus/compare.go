@@ -19,7 +19,7 @@ type Part int
 
 // The parts.
 const (
-	Nothing Part = iota // the other file has each transaction that stores an object
+	Nothing Part = iota // the other file has each transaction that changes an object
 	End                 // both files have the same bytes up to the common position
 	Whole               // as after a pack of one of them
 )

@@ -78,11 +78,8 @@ func Open(ctx context.Context, data, blobs string) (*Storage, error) {
 	if err != nil {
 		return nil, err
 	}
-	index, from, err := file.LoadIndex(data + ".index")
-	if err != nil || from > ext.End {
-		index, from = &filestorage.Index{}, filestorage.MagicSize
-	}
-	if err := file.ExtendIndex(ctx, index, from, ext.End); err != nil {
+	index, err := file.IndexAt(ctx, ext.End)
+	if err != nil {
 		return nil, err
 	}
 	if blobs != "" {

@@ -3,7 +3,6 @@
 package interop
 
 import (
-	"bufio"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/scripts/interop/cached"
 )
 
 // zeoSite is a host with a zeo.conf in the usual place. All hosts of a test have the same socket.
@@ -76,32 +77,49 @@ func TestNoRealClientKeepsShowingALostCommit(t *testing.T) {
 			t.Cleanup(func() { os.RemoveAll(sockets) })
 			socket, target := sockets+"/s", t.TempDir()
 			old, other := newZEOSite(t, socket, c.zeo), newZEOSite(t, socket, c.zeo)
-			clients := func(what string) *exec.Cmd {
-				cmd := exec.CommandContext(t.Context(), python(t, ".venv"), "cached.py", socket, sockets, what)
-				cmd.Stderr = t.Output()
-				return cmd
-			}
+			clients := cached.Clients{T: t, Address: socket,
+				Python: func(args ...string) *exec.Cmd { return exec.Command(python(t, ".venv"), args...) }}
 
 			kill := old.serve()
-			require.NoError(t, clients("create").Run())
+			clients.Create()
 			repo := mkdir(t, old.dir, "repo")
 			zodbrepl(t, "backup", "-f", old.data, "-r", repo, "--target", target, "--name", "good")
-			seeing := clients("see")
-			input, err := seeing.StdinPipe()
-			require.NoError(t, err)
-			output, err := seeing.StdoutPipe()
-			require.NoError(t, err)
-			require.NoError(t, seeing.Start())
-			t.Cleanup(func() { _ = seeing.Wait() })
-			lines := bufio.NewScanner(output)
-			require.True(t, lines.Scan())
-			require.Equal(t, "seen lost", lines.Text())
+			clients.See()
 			kill()
 
-			c.lose(t, old, other, target).serve()
-			fmt.Fprintln(input)
-			require.True(t, lines.Scan())
-			require.Equal(t, "kept kept kept", lines.Text(), "a new client, one with a cache file, a running one")
+			master := c.lose(t, old, other, target)
+			kill = master.serve()
+			clients.RequireForgotten()
+
+			// Nobody has committed since. A client refuses a server whose last transaction is before its own.
+			clients.Pack()
+			require.FileExists(t, master.data+".old")
+			kill()
+			master.serve()
+			clients.RequireForgotten()
+			clients.Commit()
 		})
 	}
+}
+
+func TestZODBPacksAndUndoesTheEmptyTransactionsWithoutChangingTheRoot(t *testing.T) {
+	t.Parallel()
+	eachVersion(t, func(t *testing.T, p *peer) {
+		dir := t.TempDir()
+		script := func(mode, data string) {
+			out, err := exec.Command(python(t, p.venv), "pack_promoted.py", mode, data).CombinedOutput()
+			require.NoError(t, err, "%s", out)
+		}
+
+		master := dir + "/Data.fs"
+		script("create", master)
+		repo := mkdir(t, dir, "repo")
+		for _, host := range []string{"b", "c"} {
+			zodbrepl(t, "backup", "-f", master, "-r", repo)
+			master = mkdir(t, dir, host) + "/Data.fs"
+			zodbrepl(t, "watch", "--once", "--from", repo, "-f", master)
+			zodbrepl(t, "promote", "-f", master)
+		}
+		script("check", master)
+	})
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// transaction changes the root, and may write a blob. One that the product has appended has only a description.
+// transaction changes the root, and may write a blob. One that the product has appended has a description instead.
 type transaction struct {
 	tid         uint64
 	isPacked    bool
@@ -23,6 +23,8 @@ type transaction struct {
 type record struct {
 	oid  uint64 // 0 is the root
 	data string
+	// pointsBack: the file has a back pointer to the object's previous record, which has the same data.
+	pointsBack bool
 }
 
 func (r record) isBlob() bool { return r.oid != 0 && r.oid != ballast }
@@ -33,7 +35,7 @@ const ballast = 9
 func ballastRecord() record {
 	noise := make([]byte, 0x800)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
-	return record{ballast, "\x80\x03csite\nImage\n.\x80\x03B\x00\x08\x00\x00" + string(noise) + "."}
+	return record{oid: ballast, data: "\x80\x03csite\nImage\n.\x80\x03B\x00\x08\x00\x00" + string(noise) + "."}
 }
 
 // database is a state of the master. It is never changed in place.
@@ -63,7 +65,7 @@ func (d database) commit(blobs ...uint64) database {
 			t.records = append(t.records, ballastRecord())
 			continue
 		}
-		t.records = append(t.records, record{oid, "\x80\x03cZODB.blob\nBlob\nq\x00.\x80\x03N."})
+		t.records = append(t.records, record{oid: oid, data: "\x80\x03cZODB.blob\nBlob\nq\x00.\x80\x03N."})
 	}
 	seen := map[uint64]bool{0: true}
 	for _, each := range append(slices.Clip(d), t) {
@@ -73,7 +75,7 @@ func (d database) commit(blobs ...uint64) database {
 			}
 		}
 	}
-	t.records = append(t.records, record{0, string(root) + "t."})
+	t.records = append(t.records, record{data: string(root) + "t."})
 	return append(slices.Clip(d), t)
 }
 
@@ -83,7 +85,8 @@ func (d database) lastTID() string { return fmt.Sprintf("%016x", d[len(d)-1].tid
 const queueSize = 100
 
 // withEmptyEnd returns the state of a Data.fs that has these transactions, and then those that make ZEO's clients drop
-// their caches: queueSize empty ones with a description, in the order of their tids.
+// their caches: queueSize empty ones with a description, in the order of their tids. The last one points back to the
+// root, so that a pack keeps it.
 func (d database) withEmptyEnd(data string) (database, error) {
 	rest, ok := strings.CutPrefix(data, d.bytes())
 	if !ok {
@@ -92,7 +95,7 @@ func (d database) withEmptyEnd(data string) (database, error) {
 
 	const header, trailer = 23, 8
 	next := slices.Clip(d)
-	for len(rest) >= header+trailer {
+	for len(rest) >= header+trailer && len(next) < len(d)+queueSize {
 		end := min(header+int(binary.BigEndian.Uint16([]byte(rest[19:21]))), len(rest)-trailer)
 		t := transaction{tid: binary.BigEndian.Uint64([]byte(rest[:8])), description: rest[header:end]}
 		if t.tid <= next[len(next)-1].tid || t.description == "" {
@@ -100,23 +103,31 @@ func (d database) withEmptyEnd(data string) (database, error) {
 		}
 		next, rest = append(next, t), rest[end+trailer:]
 	}
-
-	if next.bytes() != data {
-		return nil, errors.New("it goes on with other bytes than empty transactions with growing tids")
-	}
 	if count := len(next) - len(d); count != queueSize {
-		return nil, fmt.Errorf("it goes on with %d empty transactions, not with %d", count, queueSize)
+		return nil, fmt.Errorf("it goes on with %d empty transactions with growing tids, not with %d", count, queueSize)
+	}
+
+	next[len(next)-1].records = []record{{data: d.root(), pointsBack: true}}
+	if next.bytes() != data {
+		return nil, errors.New("it goes on with other bytes than empty transactions, of which the last keeps the root")
 	}
 	return next, nil
 }
 
-// pack keeps the current revision of each object, and so no empty transaction.
+// root returns the current data of the root, which is the last record of the last transaction.
+func (d database) root() string {
+	records := d[len(d)-1].records
+	return records[len(records)-1].data
+}
+
+// pack keeps the current revision of each object, with its data in place of a back pointer.
 func (d database) pack() (packed database) {
 	seen := map[uint64]bool{}
 	for _, t := range slices.Backward(d) {
-		kept := transaction{tid: t.tid, isPacked: true}
+		kept := transaction{tid: t.tid, isPacked: true, description: t.description}
 		for _, r := range t.records {
 			if !seen[r.oid] {
+				r.pointsBack = false
 				kept.records, seen[r.oid] = append(kept.records, r), true
 			}
 		}
@@ -130,7 +141,7 @@ func (d database) pack() (packed database) {
 // bytes returns the Data.fs:
 //
 //	transaction: tid(8) length(8) status(1) zeros(2) size(2) zeros(2) description records length(8)
-//	record:      oid(8) tid(8) previous(8) transaction(8) zeros(2) size(8) data
+//	record:      oid(8) tid(8) previous(8) transaction(8) zeros(2) size(8) data, or the size 0 and a back pointer(8)
 func (d database) bytes() string {
 	b, previous := []byte("FS30"), map[uint64]uint64{}
 	for _, t := range d {
@@ -144,7 +155,12 @@ func (d database) bytes() string {
 		for _, r := range t.records {
 			at := uint64(len(b))
 			b = append(numbers(b, r.oid, t.tid, previous[r.oid], start), 0, 0)
-			b, previous[r.oid] = append(numbers(b, uint64(len(r.data))), r.data...), at
+			if r.pointsBack {
+				b = numbers(b, 0, previous[r.oid])
+			} else {
+				b = append(numbers(b, uint64(len(r.data))), r.data...)
+			}
+			previous[r.oid] = at
 		}
 		length := uint64(len(b)) - start
 		binary.BigEndian.PutUint64(b[start+8:], length)

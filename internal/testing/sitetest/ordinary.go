@@ -40,7 +40,7 @@ var ordinaries = slices.Concat([]ordinary{
 // Ordinary has a subtest for each ordinary event on a site of five weeks, if the name is wanted. The seed
 // determines the details.
 func (p Product) Ordinary(t *testing.T, seed uint64, isWanted func(name string) bool) {
-	for i, event := range slices.Concat(ordinaries, setbacks) {
+	for i, event := range slices.Concat(ordinaries, setbacks, idlePacks) {
 		if !isWanted(event.name) {
 			continue
 		}

@@ -124,8 +124,8 @@ const hashes = `find Data.fs blobs -name Data.fs -o -name '*.blob' | sort | xarg
 
 // cutEmptyEnd removes the 100 empty transactions of a promotion from the Data.fs in the current directory. It fails
 // if they are not there.
-const cutEmptyEnd = `[ $(tail -c 7000 Data.fs | grep -ao 'drop their caches' | wc -l) = 100 ] &&
-	truncate -s -7000 Data.fs`
+const cutEmptyEnd = `[ $(tail -c 7050 Data.fs | grep -ao 'drop their caches' | wc -l) = 100 ] &&
+	truncate -s -7050 Data.fs`
 
 func (s *site) database(host *guest.Guest) string { return host.OK("cd /srv/zeo; " + hashes) }
 
