@@ -33,12 +33,17 @@ type ack struct {
 	at  time.Time
 }
 
+// python returns the interpreter of the clients.
+func (s *site) python() string {
+	path, err := filepath.Abs(filepath.Join(root, ".venv/bin/python"))
+	require.NoError(s.t, err)
+	return path
+}
+
 // write starts the client.
 func (s *site) write() {
 	s.t.Helper()
-	python, err := filepath.Abs(filepath.Join(root, ".venv/bin/python"))
-	require.NoError(s.t, err)
-	c := &client{cmd: s.lan.Command(python, "client.py", address, "8100")}
+	c := &client{cmd: s.lan.Command(s.python(), "client.py", address, "8100")}
 	c.cmd.Stderr = s.logs.client
 	out, err := c.cmd.StdoutPipe()
 	require.NoError(s.t, err)

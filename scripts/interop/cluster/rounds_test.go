@@ -91,6 +91,9 @@ func play(t *testing.T, own bool, all []fault, chosen ...string) {
 				"make cluster CLUSTER_PLAY=%q", n+1, s.logs.dir, strings.Join(chosen[max(n-1, 0):n+1], "; "))
 		}
 	}
+	if !searching() {
+		s.loseSeenCommit()
+	}
 }
 
 // logGaps logs the number of rounds, and the shortest, median and longest gap, for each fault.
