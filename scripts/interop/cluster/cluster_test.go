@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"encoding/xml"
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -20,7 +21,7 @@ import (
 // tids is a set of transactions.
 type tids map[string]bool
 
-// read adds the transactions in the Data.fs of a host, and returns the last one.
+// read adds the transactions in the Data.fs of a host, and returns the last one; "" if the file shrinks meanwhile.
 func (h *host) read(t *testing.T, into tids) (last string) {
 	t.Helper()
 	h.mu.Lock()
@@ -31,6 +32,9 @@ func (h *host) read(t *testing.T, into tids) (last string) {
 	f, err := filestorage.NewFile(filestorage.OSFile{File: osf}, h.Name)
 	require.NoError(t, err)
 	for txn, err := range f.Transactions(f.First()) {
+		if errors.As(err, new(*filestorage.ShrunkError)) { // a rejoin has cut off the rest
+			return ""
+		}
 		require.NoError(t, err)
 		last = txn.TID.String()
 		into[last] = true
