@@ -168,6 +168,7 @@ func TestBeforeLatestInTheBackupsPassesOverTheEmptyTransactions(t *testing.T) {
 			s := newBadDay(t, "directory")
 			before := s.read(s.data)
 			s.upload(12, "the last work")
+			work := s.lastTID()
 			s.run(0, "backup")
 			o := clientcache.Options{From: int64(len(s.read(s.data))), Count: clientcache.DefaultQueueSize}
 			require.NoError(t, clientcache.Expire(t.Context(), s.data, o))
@@ -185,9 +186,8 @@ func TestBeforeLatestInTheBackupsPassesOverTheEmptyTransactions(t *testing.T) {
 			s.run(0, "recover --at before:latest --no-blobs -o out/Data.fs")
 			testkit.RequireSame(t, before, s.read("out/Data.fs"))
 
-			if step != "pack" { // a Data.fs that ends with empty transactions is refused
-				require.NoError(t, os.Remove(s.data))
-			}
+			require.Contains(t, s.run(3, "recover --in-place --at before:latest"), "before:"+work.String())
+			require.NoError(t, os.Remove(s.data))
 			s.run(0, "recover --in-place --at before:latest")
 			requireExpired(t, before, s.data)
 		})

@@ -14,6 +14,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/node"
 )
 
@@ -59,13 +60,21 @@ func (p *inPlace) refuseEmptyLatest(ctx context.Context) error {
 	}
 	last, _ := lastOf(ctx, p.output) // 0 after an error
 	work := lastWork(ctx, p.output)
-	if work == 0 || work >= last {
+	isPacked := endsWithPackedEmpty(ctx, p.output)
+	if !isPacked && (work == 0 || work >= last) {
 		return nil
 	}
-	return fault.New(fault.Refused, "before:latest would undo no work: %s ends with empty transactions, as after a "+
-		"promotion or a recovery", p.output).Keeping("Data.fs is unchanged").
-		Remedy("to undo the last commit that changes an object, of %s: %s", fault.Time(work.Time()),
-			fault.Run("recover", "--at", moment.Value{TID: work, Before: true}.String()))
+
+	refusal := fault.New(fault.Refused, "before:latest would undo no work: %s ends with empty transactions, as after "+
+		"a promotion or a recovery", p.output).Keeping("Data.fs is unchanged")
+	if isPacked {
+		var err error
+		if work, err = restore.LastWork(ctx, p.backup.base.Repository); err != nil {
+			return refusal.Remedy("give the recovery point as a time, a name or a tid")
+		}
+	}
+	return refusal.Remedy("to undo the last commit that changes an object, of %s: %s", fault.Time(work.Time()),
+		fault.Run("recover", "--at", moment.Value{TID: work, Before: true}.String()))
 }
 
 // locateInBackups refuses to give this host the Data.fs of another master.
@@ -163,6 +172,20 @@ func lastWork(ctx context.Context, data string) (tid filestorage.TID) {
 		return tid == 0
 	})
 	return tid
+}
+
+// endsWithPackedEmpty reports whether the transaction of lastWork was empty until a pack gave it the root's data. That
+// pack may have removed the last commit.
+func endsWithPackedEmpty(ctx context.Context, data string) (isPacked bool) {
+	_ = walkBack(ctx, data, func(t filestorage.Transaction) bool {
+		if t.IsEmpty() {
+			return true
+		}
+		_, description, _, _ := t.Meta()
+		isPacked = string(description) == clientcache.Description
+		return false
+	})
+	return isPacked
 }
 
 // lastSaved returns the newest transaction of the repository; 0 if that is not known.
