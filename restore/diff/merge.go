@@ -167,7 +167,9 @@ func (m *diffMerge) alone(name string, s, other *stream) error {
 	shown := m.parted || slices.ContainsFunc(s.txn.records, func(r filestorage.Record) bool {
 		return m.hadBefore(r, other)
 	})
-	s.note(&s.only)
+	if records := s.txn.records; len(records) != 1 || !records[0].KeepsRoot() {
+		s.note(&s.only)
+	}
 	s.res.Transactions++
 	s.res.Blobs += t.Blobs
 	t.Unsure = other.more && other.txn.header.Status == filestorage.StatusPacked || other.tidied && !shown

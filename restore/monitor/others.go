@@ -137,7 +137,9 @@ func (s *Status) countOnlyHere(f *filestorage.File, last filestorage.Transaction
 			case err != nil:
 				return err
 			case t.TID > o.CommonTID && o.CommonTID != 0:
-				n++
+				if !t.IsEmpty() {
+					n++
+				}
 				continue
 			case t.TID == o.CommonTID:
 				o.OnlyHere = &n

@@ -39,13 +39,16 @@ func (r *rejoin) list(ctx context.Context) error {
 }
 
 // count counts the transactions and bytes behind the common position, and adds at most maxShown of the transactions
-// to the result.
+// to the result. Empty transactions are no work, and only their bytes count.
 func (r *rejoin) count(ctx context.Context) error {
 	only := &r.res.Only
 	only.Bytes, only.InFlight = r.ext.End-r.res.Common.Position, r.size-r.ext.End
 	for t, err := range surplus.Transactions(ctx, r.file, r.res.Common.Position) {
 		if err != nil {
 			return err
+		}
+		if t.IsEmpty() {
+			continue
 		}
 		if only.Transactions++; len(r.res.Shown) < maxShown {
 			c, err := diff.ChangeOf(r.file, t, maxShown)

@@ -15,6 +15,7 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/diff"
 	"zodbrepl/restore/node"
 )
@@ -229,6 +230,10 @@ func (r *rejoin) compare(ctx context.Context) (err error) {
 		if own, err = r.findCommon(ctx); err != nil {
 			return err
 		}
+	}
+	if res.Way == Deltas && res.Only.Transactions == 0 && res.Only.InFlight == 0 &&
+		clientcache.HasOnlyEmptyEnd(ctx, r.Data, own) {
+		own = r.size // a second read has confirmed that no work is cut off
 	}
 	r.extra = r.size > own
 	switch p := r.state.Rejoin; {

@@ -19,6 +19,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/journal"
 	"zodbrepl/incremental/repository"
+	"zodbrepl/restore/clientcache"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/restoretest"
 )
@@ -310,6 +311,12 @@ var trials = map[string]func(s *site) trial{
 	},
 	"rejoin truncates Data.fs": func(s *site) trial {
 		own := s.failOver(false)
+		return trial{line: rejoin, loss: func(int) error { return s.keeps("a", own) }}
+	},
+	"rejoin truncates work before empty transactions": func(s *site) trial {
+		own := s.failOver(false)
+		o := clientcache.Options{From: int64(len(own.file)), Count: 3}
+		require.NoError(s.t, clientcache.Expire(s.t.Context(), s.path("a/Data.fs"), o))
 		return trial{line: rejoin, loss: func(int) error { return s.keeps("a", own) }}
 	},
 	"rejoin moves Data.fs away": func(s *site) trial {
