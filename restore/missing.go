@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
+	"zodbrepl/restore/clientcache"
 )
 
 // The values of RecoverResult.Skipped.
@@ -47,6 +49,27 @@ func sizeOf(data string) (int64, error) {
 			Keeping("nothing was written").Remedy("check the path, its symbolic links, its mount and its permissions")
 	}
 	return fi.Size(), nil
+}
+
+// expireCaches appends count empty transactions to a file that was built with an index and an extent, since the lost
+// Data.fs may have had later commits. It returns the extent with the new end.
+func expireCaches(ctx context.Context, built string, index *filestorage.Index, ext filestorage.Extent, count int) (
+	filestorage.Extent, error) {
+	if count == 0 || ext.Last == 0 {
+		return ext, nil
+	}
+	o := clientcache.Options{From: ext.End, Count: count, Index: index}
+	if err := clientcache.Expire(ctx, built, o); err != nil {
+		return ext, err
+	}
+
+	f, closer, err := filestorage.Open(built)
+	if err != nil {
+		return ext, err
+	}
+	defer closer.Close()
+	ext.End, ext.Last = endOfFile(f)
+	return ext, nil
 }
 
 // makeDirectories makes those that a new volume does not have.

@@ -329,7 +329,14 @@ func (r *recovery) build(ctx context.Context) (err error) {
 		return r.unwritable(err)
 	}
 	built := r.Output + durable.TempSuffix
-	r.sign(built, ext)
+	whole := ext
+	// Before the swap, since the next start accepts any Data.fs. A damaged header may hide the last transaction.
+	if r.IfMissing && r.header == nil {
+		if whole, err = expireCaches(ctx, built, index, ext, r.QueueSize); err != nil {
+			return err
+		}
+	}
+	r.sign(built, whole)
 	old, err := r.mayReplace(ctx, built, index)
 	if err != nil {
 		return err

@@ -32,6 +32,8 @@ type RecoverOptions struct {
 	Discard bool
 	// IfMissing leaves an output as it is unless it is missing or empty, and creates missing directories.
 	IfMissing bool
+	// QueueSize is the number of empty transactions that follow the result of IfMissing: see clientcache.QueueSize.
+	QueueSize int
 	// Unverified writes a new Output even if its chain fails verification, from whole files as repozo does. The error
 	// is Corrupt then, too.
 	Unverified bool

@@ -191,7 +191,11 @@ func (s *offsite) requireRecovered(options string) {
 	s.t.Helper()
 	dir := s.t.TempDir()
 	s.run(0, "recover -o "+dir+"/Data.fs --blobs "+dir+"/blobs "+options)
-	require.True(s.t, same(s.t, s.data, dir+"/Data.fs"))
+	if strings.Contains(options, "--if-missing") {
+		requireExpired(s.t, s.read(s.data), dir+"/Data.fs")
+	} else {
+		require.True(s.t, same(s.t, s.data, dir+"/Data.fs"))
+	}
 	require.Equal(s.t, blobsIn(s.t, s.blobs), blobsIn(s.t, dir))
 }
 

@@ -80,7 +80,8 @@ Data.fs, it warns of those.
 DATA.FS from the most recent of the repository and its targets. If one of
 them does not exist or cannot be read, recover fails, so no server starts
 empty. It also fails if DATA.FS is cut off within a backed-up transaction,
-or if its blob directory is lost.`,
+or if its blob directory is lost. Like --in-place, it appends the empty
+transactions for ZEO clients.`,
 		Example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
 			"   --blobs /srv/zeo/blobs --at 2024-03-01T10:30",
 		Codes:     []int{3, 4, 5, 6, 75},

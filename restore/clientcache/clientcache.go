@@ -42,6 +42,8 @@ type Options struct {
 	// Lost is the newest transaction that is known to be gone; 0: none is known.
 	Lost  filestorage.TID
 	Count int // see QueueSize
+	// Index is that of the whole file, if the caller has it; nil: it is read.
+	Index *filestorage.Index
 }
 
 // Expire makes the Data.fs at the path data end with Count empty transactions after From, durably. The caller holds
@@ -89,7 +91,7 @@ func expire(ctx context.Context, data string, o Options) (err error) {
 	}
 	var b []byte
 	if missing := o.Count - present; missing > 0 {
-		root, err := findRoot(ctx, osf, data, end.End)
+		root, err := findRoot(ctx, osf, data, end.End, o.Index)
 		if err != nil {
 			return err
 		}

@@ -11,24 +11,27 @@ import (
 
 // findRoot returns the position of the root's current record at the commit boundary end, to which a new record can
 // point back. It returns 0 if there is none, or if damage hides it: that must not stop a failover.
+// index may be nil.
 //
 // It reads Data.fs twice, because a pointer to an older record would undo the root's last change.
-func findRoot(ctx context.Context, osf *os.File, data string, end int64) (int64, error) {
+func findRoot(ctx context.Context, osf *os.File, data string, end int64, index *filestorage.Index) (int64, error) {
 	file, err := filestorage.NewFile(readTwice{filestorage.OSFile{File: osf}}, data)
 	if err != nil {
 		return 0, err
 	}
-	pos, err := currentRoot(ctx, file, end)
+	pos, err := currentRoot(ctx, file, end, index)
 	if errors.As(err, new(*filestorage.CorruptError)) {
 		return 0, nil
 	}
 	return pos, err
 }
 
-func currentRoot(ctx context.Context, file *filestorage.File, end int64) (int64, error) {
-	index, err := file.IndexAt(ctx, end)
-	if err != nil {
-		return 0, err
+func currentRoot(ctx context.Context, file *filestorage.File, end int64, index *filestorage.Index) (int64, error) {
+	if index == nil {
+		var err error
+		if index, err = file.IndexAt(ctx, end); err != nil {
+			return 0, err
+		}
 	}
 	pos, ok := index.Get(filestorage.RootOID)
 	if !ok {

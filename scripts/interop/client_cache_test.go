@@ -64,6 +64,11 @@ func TestNoRealClientKeepsShowingALostCommit(t *testing.T) {
 			zodbrepl(t, "recover", "--in-place", "--at", "name:good", "--config", config)
 			return old
 		}},
+		"recover --if-missing": {"", func(t *testing.T, old, _ zeoSite, _ string) zeoSite {
+			require.NoError(t, os.RemoveAll(filepath.Dir(old.data)))
+			zodbrepl(t, "recover", "--if-missing", "-r", old.dir+"/repo", "-o", old.data)
+			return old
+		}},
 		"init --restore": {"", func(t *testing.T, _, other zeoSite, target string) zeoSite {
 			zodbrepl(t, "init", other.conf, "--restore", "--old-master-off", "--target", target,
 				"-r", other.dir+"/repo", "-o", other.dir+"/zodbrepl.yaml")

@@ -104,7 +104,7 @@ func (d database) withEmptyEnd(data string) (database, error) {
 		next, rest = append(next, t), rest[end+trailer:]
 	}
 	if count := len(next) - len(d); count != queueSize {
-		return nil, fmt.Errorf("it goes on with %d empty transactions with growing tids, not with %d", count, queueSize)
+		return nil, fmt.Errorf("it goes on with %d empty transactions in order, not with %d", count, queueSize)
 	}
 
 	next[len(next)-1].records = []record{{data: d.root(), pointsBack: true}}
