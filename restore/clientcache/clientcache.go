@@ -42,7 +42,7 @@ type Options struct {
 	// Lost is the newest transaction that is known to be gone; 0: none is known.
 	Lost  filestorage.TID
 	Count int // see QueueSize
-	// Index is that of the whole file, if the caller has it; nil: it is read.
+	// Index is the index up to From, if the caller has it. It saves reading one, unless a transaction follows From.
 	Index *filestorage.Index
 }
 
@@ -91,6 +91,9 @@ func expire(ctx context.Context, data string, o Options) (err error) {
 	}
 	var b []byte
 	if missing := o.Count - present; missing > 0 {
+		if end.End != o.From {
+			o.Index = nil
+		}
 		root, err := findRoot(ctx, osf, data, end.End, o.Index)
 		if err != nil {
 			return err

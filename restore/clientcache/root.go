@@ -11,9 +11,9 @@ import (
 
 // findRoot returns the position of the root's current record at the commit boundary end, to which a new record can
 // point back. It returns 0 if there is none, or if damage hides it: that must not stop a failover.
-// index may be nil.
+// index is the one at end, or nil.
 //
-// It reads Data.fs twice, because a pointer to an older record would undo the root's last change.
+// It reads each byte twice, because a pointer to an older record would undo the root's last change.
 func findRoot(ctx context.Context, osf *os.File, data string, end int64, index *filestorage.Index) (int64, error) {
 	file, err := filestorage.NewFile(readTwice{filestorage.OSFile{File: osf}}, data)
 	if err != nil {

@@ -117,6 +117,18 @@ func TestTheLastEmptyTransactionKeepsTheCurrentRoot(t *testing.T) {
 	}
 }
 
+func TestTheIndexOfTheCallerDoesNotHideALaterCommit(t *testing.T) {
+	d := newDatabase(t)
+	defer d.Close()
+	o := Options{From: d.Size(), Count: 3, Index: &filestorage.Index{}}
+	withFirstRoot(o.Index)
+	d.store("new")
+
+	require.NoError(t, Expire(at(now), d.Path(), o))
+	_, text := lastRoot(t, d.Path())
+	require.Equal(t, "new", text)
+}
+
 // withFirstRoot makes an index point to the first record of the file.
 func withFirstRoot(index *filestorage.Index) {
 	index.Set(filestorage.RootOID, filestorage.MagicSize+filestorage.TxnHeaderSize)

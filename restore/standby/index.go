@@ -27,6 +27,14 @@ type dataIndex struct {
 // isLoaded reports whether there is an index in memory.
 func (x *dataIndex) isLoaded() bool { return x.index != nil }
 
+// at returns the index in memory if it ends at a position, and otherwise nil.
+func (x *dataIndex) at(position int64) *filestorage.Index {
+	if x.end != position {
+		return nil
+	}
+	return x.index
+}
+
 // objects returns the number of objects in a loaded index.
 func (x *dataIndex) objects() int { return x.index.Len() }
 

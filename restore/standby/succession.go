@@ -200,7 +200,7 @@ func (s *follower) expireCaches(ctx context.Context, report node.PromotionReport
 	if s.queueSize == 0 {
 		return nil
 	}
-	o := clientcache.Options{From: report.Position, Count: s.queueSize}
+	o := clientcache.Options{From: report.Position, Count: s.queueSize, Index: s.index.at(report.Position)}
 	if report.Newest != nil {
 		o.Lost = report.Newest.LastTID
 	}
