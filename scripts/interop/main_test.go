@@ -109,6 +109,7 @@ type answer struct {
 	Last      string `json:"last"`
 	Objects   int    `json:"objects"`
 	Digest    string `json:"digest"`
+	State     string `json:"state"` // Digest without the root's tid
 	UsedIndex int    `json:"used_index"`
 	Start     int64  `json:"start"`
 	End       int64  `json:"end"`

@@ -236,8 +236,9 @@ def opened(data, read_only):
 
 
 def objects(storage):
-    """Every current object's tid and data, as one hash."""
+    """Every current object's tid and data, as one hash, and as one that leaves out the root's tid."""
     h = hashlib.sha256()
+    state = hashlib.sha256()
     n = 0
     for oid in storage._index:
         try:
@@ -245,8 +246,9 @@ def objects(storage):
         except POSError:
             record, tid = b"", b"deleted"
         h.update(oid + tid + hashlib.sha256(record).digest())
+        state.update(oid + (b"" if oid == module.z64 else tid) + hashlib.sha256(record).digest())
         n += 1
-    return {"objects": n, "digest": h.hexdigest()}
+    return {"objects": n, "digest": h.hexdigest(), "state": state.hexdigest()}
 
 
 def load(data, read_only=True):

@@ -157,7 +157,8 @@ func TestAStandbyBesideZODB(t *testing.T) {
 		master, promoted := p.do("load", call{"data": data}), p.do("load", call{"data": standby})
 		require.Equal(t, 1, promoted.UsedIndex, "ZODB takes our index")
 		require.Equal(t, master.End, promoted.Start, "ZODB scans only the empty transactions")
-		require.Equal(t, master.Digest, promoted.Digest)
+		require.NotEmpty(t, master.State)
+		require.Equal(t, master.State, promoted.State, "only the root's serial has changed")
 		p.grow(standby, "plain", "undo") // and it is a database like any other
 		require.Equal(t, true, p.do("fstest", call{"data": standby}).OK)
 	})
