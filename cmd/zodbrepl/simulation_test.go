@@ -155,6 +155,7 @@ func TestASiteSurvivesRareEventfulYears(t *testing.T) {
 		"an expired chain leaves a bucket by its rule": 920169,
 		"a snapshot is from before the first backup":   920197,
 		"a deep base of a patch loses its lock":        920201,
+		"a pause retains what only the bucket has":     930072,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)

@@ -65,9 +65,34 @@ func (s *site) notePoints(before []gap) {
 			s.lastPruned[g.where+g.point.name] = fmt.Sprint(g.sources, " on ", time.Now().UTC().Format("01-02 15:04"))
 		}
 	}
-	if slices.ContainsFunc(s.gaps(), gap.needsKey) { // the jobs may say so
+	if slices.ContainsFunc(s.gaps(), gap.needsKey) || pauseRetainsFromBucket(s) { // the jobs may say so
 		s.isDisturbed = true
 	}
+}
+
+// pauseRetainsFromBucket reports whether a copy is missing a recovery point that only the bucket has, and that is too
+// old for gaps, but not for the policy: that counts a long pause between backups as a shorter one.
+func pauseRetainsFromBucket(s *site) bool {
+	for _, c := range s.claims {
+		point, isKnown := s.points[c.name]
+		if c.where != bucket || c.isOver || !isKnown || !slices.Equal(s.holders(point, s.stores()), []string{bucket}) {
+			continue
+		}
+		for _, where := range s.stores() {
+			isOwed := s.first[where] != "" && point.Content.Full.path() >= max(s.first[where], s.givenUp[where])
+			if where != bucket && isOwed && isRetainedByPause(s, where, c) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isRetainedByPause reports whether only the rule for pauses lets the policy of a copy retain an increment.
+func isRetainedByPause(s *site, where string, c claim) bool {
+	names := slices.Sorted(maps.Keys(s.points))
+	age := s.points[names[len(names)-1]].Created.Sub(c.Created)
+	return age > s.keeps(where) && s.leastAge(c) < s.keeps(where)
 }
 
 // hasPoint reports whether a copy claims a recovery point, and the increments of its chain before it.
