@@ -76,18 +76,17 @@ func (s *shipment) isUnseenDisk(ctx context.Context, head history.Ref) bool {
 	return tookOverSince(ctx, s, head.Epoch) || s.audit.mount(ctx).Replaces(hints.Mount(s.hint))
 }
 
-// doubtOldRecords is for a target with a log. If another master has shipped there since this host did, the disk may
-// have been exchanged meanwhile, so the chains that this host has recorded prove no loss.
+// doubtOldRecords is for a target with a log. If another master has shipped there since this host did, the disk or the
+// bucket may have been replaced meanwhile, so the chains that this host has recorded prove no loss.
 func (s *shipment) doubtOldRecords(ctx context.Context) {
 	epoch := s.newestEpoch().Head.Epoch
-	if s.sent == (history.Ref{}) || s.route().storesObjects() || hints.AreReachesOf(s.hint, epoch) ||
-		!tookOverSince(ctx, s, s.sent.Epoch) {
+	if s.sent == (history.Ref{}) || hints.AreReachesOf(s.hint, epoch) || !tookOverSince(ctx, s, s.sent.Epoch) {
 		return
 	}
 	if err := s.audit.records().DoubtReaches(ctx); err == nil {
 		hints.SetReachesOf(&s.hint, epoch)
 	} else if ctx.Err() == nil {
-		s.Log.Warn("cannot record for the audit that the target may be another disk", "target", s.where, "err", err)
+		s.Log.Warn("cannot record for the audit that the target may have been replaced", "target", s.where, "err", err)
 	}
 }
 

@@ -143,6 +143,26 @@ func TestATargetThatIsAwayHoldsOnlyTheChainsThatItIsMissing(t *testing.T) {
 	}
 }
 
+func TestATargetThatIsAwayHoldsNoChainThatItHasGivenUpUnderAnotherMaster(t *testing.T) {
+	for name, policy := range map[string]string{
+		"it is sent every chain": "keep-last: 9",
+		"it has a policy":        "keep-last: 9\nprune-targets: true",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newNamed(t)
+			s.run(0, "prune -r WRITE --keep-last 1")
+			s.policy = policy
+			s.failOver()
+			s.use("OLD", "WRITE")
+			s.days("F")
+
+			require.NoError(t, os.Rename(s.dir, "away"))
+			require.NotContains(t, s.run(0, "prune -r OLD --keep-last 1 --ignore-standbys"), "are kept")
+			require.Equal(t, "FF", s.shape("OLD"))
+		})
+	}
+}
+
 func TestWhatAPersonHasPrunedStaysAwayWhenTheMarksAreLost(t *testing.T) {
 	for name, lose := range map[string]func(s *gappy){
 		"the marks":  func(s *gappy) { require.NoError(s.t, os.RemoveAll(s.dir+"/pruned")) },
@@ -165,8 +185,8 @@ type rotation struct {
 	master, standby string
 }
 
-func newTwoHostRotation(t *testing.T) *rotation {
-	s := &rotation{diskSite: newDiskSite(t, "directory", ""), master: "a", standby: "b"}
+func newTwoHostRotation(t *testing.T, kind string) *rotation {
+	s := &rotation{diskSite: newDiskSite(t, kind, ""), master: "a", standby: "b"}
 	t.Setenv("ZODBREPL_CONFIG", "")
 	require.NoError(t, errors.Join(os.MkdirAll("a/repo", 0o750), os.MkdirAll("b/repo", 0o750),
 		os.Mkdir("share", 0o750)))
@@ -180,7 +200,11 @@ func (s *rotation) host(name string) string {
 }
 
 func (s *rotation) onMaster(command string) string {
-	return command + " " + s.host(s.master) + " -r " + s.master + "/repo --target file://WRITE?keep-last=-1"
+	target := "file://WRITE?keep-last=-1"
+	if s.bucket != nil {
+		target = s.bucket.URL("site", "keep-last=-1")
+	}
+	return command + " " + s.host(s.master) + " -r " + s.master + "/repo --target " + target
 }
 
 // nights makes full backups, which only the disk keeps, and returns what they have printed.
@@ -207,7 +231,7 @@ func (s *rotation) changeRoles() {
 func (s *rotation) check(code int) string { return s.run(code, s.onMaster("check")+" --max-lag 1000d") }
 
 func TestANewMasterRaisesNoAlarmAboutADiskThatItHasNotSeen(t *testing.T) {
-	s := newTwoHostRotation(t)
+	s := newTwoHostRotation(t, "directory")
 	s.swap(s.dir, "first", "second")
 	s.nights(3)
 	s.changeRoles()
@@ -229,8 +253,22 @@ func TestANewMasterRaisesNoAlarmAboutADiskThatItHasNotSeen(t *testing.T) {
 	require.Contains(t, s.check(1), "has lost backups of the chain "+lost)
 }
 
+func TestAReturningMasterRaisesNoAlarmAboutABucketThatWasReplaced(t *testing.T) {
+	s := newTwoHostRotation(t, "bucket")
+	s.nights(3)
+	s.changeRoles()
+	s.nights(1)
+	s.run(0, "retire TARGET --discard --node-name b --data b/Data.fs -r b/repo")
+	s.bucket.Delete(s.stored("")...)
+	s.nights(2)
+
+	s.changeRoles()
+	require.NotRegexp(t, "vanished|were restored", s.nights(2))
+	require.NotContains(t, s.run(0, s.onMaster("status")), "has lost backups")
+}
+
 func TestANewMasterReportsADiskThatWasEmptied(t *testing.T) {
-	s := newTwoHostRotation(t)
+	s := newTwoHostRotation(t, "directory")
 	s.changeRoles()
 	s.nights(2)
 	s.loseTarget()

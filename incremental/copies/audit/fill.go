@@ -49,6 +49,7 @@ func (s Site) Fill(ctx context.Context, c Copy, f Filling) {
 	if f.stock != nil {
 		gap = fl.findGap(ctx, *f.stock, recorded)
 		fl.noteRefilling(ctx, *f.stock)
+		fl.noteGivenUp(ctx, *f.stock)
 	}
 
 	if gap.Exists() {
@@ -164,6 +165,25 @@ func (fl *filler) noteRefilling(ctx context.Context, stock placement.Copy) {
 	if fl.policy != nil && isLeft || !isLeft && slices.ContainsFunc(known.Chains, isEarlier) {
 		_ = fl.of.NoteRefilling(ctx) // the next round tries again
 	}
+}
+
+// noteGivenUp records the chains that a target has given up although its policy retains them, as after a prune under
+// another master. Otherwise they would be held elsewhere while the target is away.
+func (fl *filler) noteGivenUp(ctx context.Context, stock placement.Copy) {
+	if fl.IsOwn || len(stock.GivenUp) == 0 {
+		return
+	}
+	stock.Policy = fl.policy
+	recorded := history.Listing{Pruned: repository.JoinRanges(fl.of.Expired(ctx))}
+
+	var entries []history.Range
+	for _, v := range placement.Decide(stock, fl.records().Known(ctx)) {
+		isRetained := fl.policy == nil || v.Retention != placement.Expired
+		if v.Presence == placement.GivenUp && isRetained && !v.IsNamed && !recorded.Removed(v.Full) {
+			entries = append(entries, v.Lacking())
+		}
+	}
+	fl.noteExpired(ctx, entries)
 }
 
 // send returns what is left of a gap.

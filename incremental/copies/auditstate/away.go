@@ -94,7 +94,7 @@ func (o Of) MeetDisk(ctx context.Context) error {
 	return o.replaceReachesByGap(ctx, o.Forget)
 }
 
-// DoubtReaches is for records that may be those of another disk, and makes an audit due.
+// DoubtReaches is for records that may be those of another disk or bucket, and makes an audit due.
 func (o Of) DoubtReaches(ctx context.Context) error { return o.replaceReachesByGap(ctx, o.forgetAudit) }
 
 // replaceReachesByGap forgets which chains the copy has had, and keeps that it is owed them. So the missing ones are

@@ -10,8 +10,8 @@ import (
 
 // expiry says that a copy has no use for some entries that it does not have, although no mark there shows that.
 // Another program has removed their expired chain, or only the listing of another copy has shown that they have
-// expired. The marks of a person's prune are recorded too, since they are lost with the copy. It is stored like a
-// Reach.
+// expired. The marks of chains that its policy retains are recorded too, since they cannot be read while the copy is
+// away, and are lost with it. It is stored like a Reach.
 type expiry struct {
 	First history.Name `json:"expired_from"`
 	Last  history.Name `json:"expired_to"`
@@ -30,12 +30,16 @@ func (o Of) Expired(ctx context.Context) (entries []history.Range) {
 // chains of the other copies: no others could be sent.
 func (o Of) NoteExpired(ctx context.Context, entries []history.Range, others []placement.Chain) error {
 	var outdated []string
-	for _, r := range slices.Concat(entries, o.Expired(ctx)) {
+	recorded := o.Expired(ctx)
+	for _, r := range slices.Concat(entries, recorded) {
 		name, content := o.encode(ctx, expiry(r))
-		if !slices.ContainsFunc(others, func(c placement.Chain) bool { return r.Has(c.Last) }) {
+		switch {
+		case !slices.ContainsFunc(others, func(c placement.Chain) bool { return r.Has(c.Last) }):
 			outdated = append(outdated, name)
-		} else if err := o.Repository.Create(ctx, name, content); err != nil {
-			return err
+		case !slices.Contains(recorded, r):
+			if err := o.Repository.Create(ctx, name, content); err != nil {
+				return err
+			}
 		}
 	}
 	return o.Repository.Remove(ctx, outdated...)
