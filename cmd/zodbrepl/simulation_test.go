@@ -156,6 +156,8 @@ func TestASiteSurvivesRareEventfulYears(t *testing.T) {
 		"a snapshot is from before the first backup":   920197,
 		"a deep base of a patch loses its lock":        920201,
 		"a pause retains what only the bucket has":     930072,
+		"a former master meets a replaced bucket":      930219,
+		"a target that is down has given up a chain":   930240,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)

@@ -65,13 +65,16 @@ func (s *site) notePoints(before []gap) {
 			s.lastPruned[g.where+g.point.name] = fmt.Sprint(g.sources, " on ", time.Now().UTC().Format("01-02 15:04"))
 		}
 	}
-	if slices.ContainsFunc(s.gaps(), gap.needsKey) || pauseRetainsFromBucket(s) { // the jobs may say so
+	if slices.ContainsFunc(s.gaps(), gap.needsKey) { // the jobs may say so
 		s.isDisturbed = true
 	}
 }
 
-// pauseRetainsFromBucket reports whether a copy is missing a recovery point that only the bucket has, and that is too
-// old for gaps, but not for the policy: that counts a long pause between backups as a shorter one.
+// sealedGap matches the warning of a job, and the finding of check, about chains that only recovery.key can fetch.
+var sealedGap = regexp.MustCompile(`.* is missing (\d+ )?retained chain.*: writer.key cannot decrypt.*\n?`)
+
+// pauseRetainsFromBucket reports whether sealedGap may appear although gaps finds nothing. The policy counts a long
+// pause between backups as a shorter one, so a copy may be owed a point that is older than its keep-within.
 func pauseRetainsFromBucket(s *site) bool {
 	for _, c := range s.claims {
 		point, isKnown := s.points[c.name]

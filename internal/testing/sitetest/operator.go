@@ -31,7 +31,7 @@ func (s *site) followSteps(injuries ...injury) {
 			}
 			return
 		}
-		if !s.isDisturbed {
+		if !s.isDisturbed && (!sealedGap.MatchString(firstLine(problem)) || !pauseRetainsFromBucket(s)) {
 			s.fail("silence: without harm, check on %s reports %s", host, firstLine(problem))
 		}
 		step := firstStep.FindString(problem)

@@ -105,6 +105,9 @@ func (s *site) requireSilence(job string, code int, printed string) {
 		printed = followedRollback.ReplaceAllString(printed, "")
 		s.awaitsRollback = false
 	}
+	if sealedGap.MatchString(printed) && pauseRetainsFromBucket(s) {
+		printed = sealedGap.ReplaceAllString(printed, "")
+	}
 	if s.hasOrphans {
 		printed = orphans.ReplaceAllString(printed, "")
 	}
