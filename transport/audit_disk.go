@@ -83,6 +83,7 @@ func (s *shipment) doubtOldRecords(ctx context.Context) {
 	if s.sent == (history.Ref{}) || hints.AreReachesOf(s.hint, epoch) || !tookOverSince(ctx, s, s.sent.Epoch) {
 		return
 	}
+	forgetStandbyWarnings(&s.hint)
 	if err := s.audit.records().DoubtReaches(ctx); err == nil {
 		hints.SetReachesOf(&s.hint, epoch)
 	} else if ctx.Err() == nil {

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -74,9 +73,6 @@ func (m move) try(t *testing.T, kind string) {
 		require.NotRegexp(t, " --anew", refusal)
 	}
 	printed := s.run(0, "backup NEW --adopt")
-	if m.isPromoted && m.isBare { // without its state, the status of its time as a standby is that of another node
-		printed = regexp.MustCompile(`.*the former master does not follow yet.*\n`).ReplaceAllString(printed, "")
-	}
 	if m.repository == "outdated" && strings.HasPrefix(kind, "encrypted") { // only the target has the late backup
 		require.Regexp(t, "^[^\n]*is missing retained chains.*ship --all --key RECOVERY.KEY[^\n]*\n$", printed)
 		printed = s.run(0, "ship --all --key keys/recovery.key -r c/repo --target WRITE --node-name "+m.host)
@@ -108,6 +104,7 @@ func TestAMoveTakesOneOption(t *testing.T) {
 		{host: "c", repository: "outdated", isBare: true},
 		{host: "a", repository: "copied"},
 		{host: "c", repository: "left", isPromoted: true},
+		{host: "c", repository: "copied", isPromoted: true, isBare: true},
 	} {
 		t.Run(fmt.Sprint(m), func(t *testing.T) { m.try(t, "directory") })
 	}
