@@ -158,6 +158,9 @@ func TestASiteSurvivesRareEventfulYears(t *testing.T) {
 		"a pause retains what only the bucket has":     930072,
 		"a former master meets a replaced bucket":      930219,
 		"a target that is down has given up a chain":   930240,
+		"a promoted master moves, and is replaced":     940002,
+		"a host returns to a snapshot after two packs": 940019,
+		"a master returns after it has warned of lag":  940166,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)

@@ -153,9 +153,11 @@ func (h history) randomBlobs() []uint64 {
 	return pick(h, nil, []uint64{1}, []uint64{2}, []uint64{1, 3})
 }
 
-func (h history) changeRoles() {
+func (h history) changeRoles() { h.changeRolesAfter(h.randomBlobs) }
+
+func (h history) changeRolesAfter(blobs func() []uint64) {
 	if h.IntN(2) == 0 {
-		h.commit(h.randomBlobs()...) // that no backup has
+		h.commit(blobs()...) // that no backup has
 	}
 	pick(h, h.failover, h.handover)()
 }

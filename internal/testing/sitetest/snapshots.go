@@ -198,7 +198,7 @@ func (h setback) removeQuarantine() {
 func (h setback) revertRole() {
 	was := h.takeSnapshot(pick(h.history, h.master, h.standby))
 	h.someWork()
-	h.changeRoles()
+	h.changeRolesAfter(h.someBlobs)
 	h.someWork()
 	h.revert(was)
 	if was.host == h.standby { // two hosts count themselves the master
