@@ -161,6 +161,7 @@ func TestASiteSurvivesRareEventfulYears(t *testing.T) {
 		"a promoted master moves, and is replaced":     940002,
 		"a host returns to a snapshot after two packs": 940019,
 		"a master returns after it has warned of lag":  940166,
+		"an expired chain loses its last entry":        940222,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)

@@ -109,6 +109,17 @@ func (s *site) forgetExpired() {
 	}
 }
 
+// forgetExpiredEnd ends the claim to a removed file, and reports true, if it is the last entry of an expired chain. A
+// copy that denies deletions keeps such chains, and none of their recovery points is missed.
+func forgetExpiredEnd(s *site, n need) bool {
+	isIt := func(c claim) bool { return c.where == n.where && c.name == n.name }
+	if n.where != bucket || s.policy == nil || !slices.ContainsFunc(s.expired(bucket), isIt) {
+		return false
+	}
+	s.endClaims(isIt)
+	return true
+}
+
 // hold is an element of "holds" in the JSON of status.
 type hold struct{ Repository, Subject, Reason string }
 

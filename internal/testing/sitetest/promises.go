@@ -88,6 +88,9 @@ func (s *site) judge(n need, suffered harm, e examination) {
 		host = s.standby
 	}
 	if code, _ := s.run(host, "check"); code == 0 {
+		if suffered == removed && forgetExpiredEnd(s, n) {
+			return
+		}
 		s.fail("truth: check is OK, but %s is %s", n.path(), s.harmOf(n))
 	}
 	// A master that has lost transactions may write nowhere.
