@@ -162,6 +162,7 @@ func TestASiteSurvivesRareEventfulYears(t *testing.T) {
 		"a host returns to a snapshot after two packs": 940019,
 		"a master returns after it has warned of lag":  940166,
 		"an expired chain loses its last entry":        940222,
+		"a damaged entry hides a file from the locks":  940242,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)

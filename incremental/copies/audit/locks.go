@@ -139,10 +139,12 @@ func (ls *lockSampler) extendLocks(ctx context.Context, locks backend.Locks, sho
 	if err := locks.ProveLock(ctx); err != nil {
 		return err
 	}
+	// After a failed extension, as when a damaged entry has hidden its files, a short lock is no further damage.
+	isExplained := hints.LocksOf(ctx, ls.Repository, ls.Place).Failure != ""
 	for name, err := range streams.Ahead(ctx, s.locked(ctx, &unread), 4*filesAtOnce, locks.ExtendLock) {
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
-		} else if short[name] {
+		} else if short[name] && !isExplained {
 			ls.settler.restorer.restored(name)
 		}
 	}
