@@ -122,7 +122,7 @@ func (o ContinueOptions) readLog(ctx context.Context, from *past) (entries []*hi
 	}
 	target = crashpoint.Wrap(ctx, target)
 	defer target.Close()
-	log, names := repository.ReadLog(target), from.needed
+	log, names := repository.ReadLog(target), slices.Clone(from.needed)
 	if slices.ContainsFunc(files, func(e fs.DirEntry) bool { return repository.IsOfIncrement(e.Name()) }) {
 		listing, err := log.Listing(ctx)
 		if err != nil {

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"io/fs"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
@@ -191,9 +192,17 @@ func (s *shipment) prepare(ctx context.Context) error {
 	return nil
 }
 
-// begin copies the entry that begins an epoch.
+// begin copies the entry that begins an epoch. The hint may recall an old epoch that was deleted since: then the judge
+// is asked again without it.
 func (s *shipment) begin(ctx context.Context, name history.Name) error {
 	r, err := s.own.Read(ctx, name)
+	if errors.Is(err, fs.ErrNotExist) {
+		listed := s.own.Sight(ctx, history.Line{}, history.Hint{})
+		if len(listed.Epochs) > 0 && listed.Epochs[0].Head.Epoch > name.Epoch {
+			s.from = listed
+			return nil
+		}
+	}
 	if err == nil {
 		_, _, err = s.log.Append(ctx, r.Entry) // when another host was faster, the judge will see it
 	}

@@ -163,6 +163,7 @@ func TestASiteSurvivesRareEventfulYears(t *testing.T) {
 		"a master returns after it has warned of lag":  940166,
 		"an expired chain loses its last entry":        940222,
 		"a damaged entry hides a file from the locks":  940242,
+		"a repository is refilled without epoch 1":     940269,
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := simulatedProduct(t)
