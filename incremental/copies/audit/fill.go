@@ -167,8 +167,8 @@ func (fl *filler) noteRefilling(ctx context.Context, stock placement.Copy) {
 	}
 }
 
-// noteGivenUp records the chains that a target has given up although its policy retains them, as after a prune under
-// another master. Otherwise they would be held elsewhere while the target is away.
+// noteGivenUp records the chains that a prune has removed from a target although its policy retains them, as under
+// another master. While the target is away, its marks cannot be read, and the other copies would keep them for it.
 func (fl *filler) noteGivenUp(ctx context.Context, stock placement.Copy) {
 	if fl.IsOwn || len(stock.GivenUp) == 0 {
 		return

@@ -91,7 +91,8 @@ func pauseRetainsFromBucket(s *site) bool {
 	return false
 }
 
-// isRetainedByPause reports whether only the rule for pauses lets the policy of a copy retain an increment.
+// isRetainedByPause reports whether an increment is older than the keep-within of a copy, but younger if each long
+// pause between backups counts as a short one.
 func isRetainedByPause(s *site, where string, c claim) bool {
 	names := slices.Sorted(maps.Keys(s.points))
 	age := s.points[names[len(names)-1]].Created.Sub(c.Created)

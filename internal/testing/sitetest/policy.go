@@ -109,8 +109,8 @@ func (s *site) forgetExpired() {
 	}
 }
 
-// forgetExpiredEnd ends the claim to a removed file, and reports true, if it is the last entry of an expired chain. A
-// copy that denies deletions keeps such chains, and none of their recovery points is missed.
+// forgetExpiredEnd reports whether a removed file was the last log entry of an expired chain in the bucket, and then
+// expects it no longer. Such a chain is still there only because the bucket denies deletions, so nobody misses it.
 func forgetExpiredEnd(s *site, n need) bool {
 	isIt := func(c claim) bool { return c.where == n.where && c.name == n.name }
 	if n.where != bucket || s.policy == nil || !slices.ContainsFunc(s.expired(bucket), isIt) {
