@@ -77,18 +77,41 @@ func (s *shipment) isUnseenDisk(ctx context.Context, head history.Ref) bool {
 }
 
 // doubtOldRecords is for a target with a log. If another master has shipped there since this host did, the disk or the
-// bucket may have been replaced meanwhile, so the chains that this host has recorded prove no loss.
+// bucket may have been replaced meanwhile. Then the chains that this host has recorded prove no loss.
 func (s *shipment) doubtOldRecords(ctx context.Context) {
 	epoch := s.newestEpoch().Head.Epoch
 	if s.sent == (history.Ref{}) || hints.AreReachesOf(s.hint, epoch) || !tookOverSince(ctx, s, s.sent.Epoch) {
 		return
 	}
 	forgetStandbyWarnings(&s.hint)
-	if err := s.audit.records().DoubtReaches(ctx); err == nil {
+
+	var err error
+	if s.audit.wasReplaced(ctx, s.hint, s.sent) {
+		err = s.audit.records().DoubtReaches(ctx)
+	}
+	if err == nil {
 		hints.SetReachesOf(&s.hint, epoch)
 	} else if ctx.Err() == nil {
-		s.Log.Warn("cannot record for the audit that the target may have been replaced", "target", s.where, "err", err)
+		s.Log.Warn("cannot record for the audit that the target has been replaced", "target", s.where, "err", err)
 	}
+}
+
+// wasReplaced reports whether the target is known not to be the one whose log had reached sent: it has stored the
+// first entry of that epoch at another time, or is another file system. A clone may have the same times.
+func (a *auditNotes) wasReplaced(ctx context.Context, hint hints.Hint, sent history.Ref) bool {
+	if recorded := hints.EpochStored(hint, sent.Epoch); !recorded.IsZero() {
+		if now := a.epochStored(ctx, sent); !now.IsZero() && !now.Equal(recorded) {
+			return true
+		}
+	}
+	return a.mount(ctx).Replaces(hints.Mount(hint))
+}
+
+// epochStored returns when the target stored the first entry of an entry's epoch, or zero if it does not tell. No
+// prune removes that entry, so the time changes only with the disk or the bucket.
+func (a *auditNotes) epochStored(ctx context.Context, entry history.Ref) time.Time {
+	facts, _ := a.route.target.Facts(ctx, entry.Zero().Path())
+	return facts.Written
 }
 
 // tookOverSince reports whether the shipping host is the master, and another one has been the master in an
@@ -120,9 +143,13 @@ func (a *auditNotes) checkMount(ctx context.Context, hint *hints.Hint) {
 	hints.SetMount(hint, now)
 }
 
-// noteMount records the file system of a target that has all entries, if it has a new chain or no such record.
-func (a *auditNotes) noteMount(ctx context.Context, hint *hints.Hint, hasNewChain bool) {
-	if hasNewChain || !hints.HasMount(*hint) {
+// noteIdentity records what tells a target that has all entries from another one at its address. It asks only if the
+// target has a new chain, has gone back, or has no such record.
+func (a *auditNotes) noteIdentity(ctx context.Context, hint *hints.Hint, hasNewChain bool) {
+	if !a.route.storesObjects() && (hasNewChain || !hints.HasMount(*hint)) {
 		hints.SetMount(hint, a.mount(ctx))
+	}
+	if head := hint.Log.Head; hasNewChain || a.hasGoneBack || !hints.HasEpochStored(*hint, head.Epoch) {
+		hints.SetEpochStored(hint, head.Epoch, a.epochStored(ctx, head))
 	}
 }

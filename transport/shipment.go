@@ -163,9 +163,7 @@ func (s *shipment) finish(ctx context.Context) error {
 	s.reports.forward(ctx, &s.hint, s.from.Line().At.Name, state)
 	s.noteSource(ctx)
 	s.audit.noteUsed(ctx, s.newestEpoch())
-	if !s.route().storesObjects() {
-		s.audit.noteMount(ctx, &s.hint, state.hasNewChain)
-	}
+	s.audit.noteIdentity(ctx, &s.hint, state.hasNewChain)
 	hints.ClearOtherHistory(&s.hint)
 
 	if err := s.renewLocks(ctx); err != nil {

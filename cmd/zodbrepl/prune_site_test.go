@@ -222,10 +222,15 @@ func (s *rotation) changeRoles() {
 	s.run(0, "watch --once --from share "+s.host(s.standby))
 	s.run(0, "promote "+s.host(s.standby))
 	s.run(0, "rejoin --from share "+s.host(s.master))
-	s.master, s.standby = s.standby, s.master
-	s.data, s.blobs = s.master+"/Data.fs", s.master+"/blobs"
+	s.swapRoles()
 	s.days++
 	s.later(time.Duration(s.days) * 24 * time.Hour)
+}
+
+func (s *rotation) swapRoles() {
+	s.master, s.standby = s.standby, s.master
+	s.data = s.master + "/Data.fs"
+	s.blobs = s.master + "/blobs"
 }
 
 func (s *rotation) check(code int) string { return s.run(code, s.onMaster("check")+" --max-lag 1000d") }
@@ -260,6 +265,7 @@ func TestAReturningMasterRaisesNoAlarmAboutABucketThatWasReplaced(t *testing.T) 
 	s.nights(1)
 	s.run(0, "retire TARGET --discard --node-name b --data b/Data.fs -r b/repo")
 	s.bucket.Delete(s.stored("")...)
+	time.Sleep(time.Second) // a bucket's times have no fractions
 	s.nights(2)
 
 	s.changeRoles()

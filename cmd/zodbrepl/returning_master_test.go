@@ -2,6 +2,8 @@ package main
 
 import (
 	"os"
+	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -20,9 +22,46 @@ func newSecondFailover(t *testing.T) *rotation {
 
 	s.follow()
 	s.run(0, "promote "+s.host("a"))
-	s.master, s.standby = "a", "b"
-	s.data, s.blobs = "a/Data.fs", "a/blobs"
+	s.swapRoles()
 	return s
+}
+
+func TestAReturningMasterMissesAChainThatHasJustVanished(t *testing.T) {
+	for _, kind := range []string{"bucket", "directory"} {
+		t.Run(kind, func(t *testing.T) {
+			s := newTwoHostRotation(t, kind)
+			lost := s.fulls("a/repo")[0]
+			s.nights(3)
+			s.changeRoles()
+			s.nights(2)
+			if kind == "bucket" {
+				s.bucket.Delete(s.stored(lost + "|log/00001-0000000001$")...)
+			} else {
+				s.deleteChain(s.dir, lost)
+			}
+
+			s.changeRoles()
+			require.Contains(t, s.nights(2), "vanished")
+			require.Contains(t, s.check(1), "has lost backups of the chain "+lost)
+		})
+	}
+}
+
+func TestAReturningMasterKnowsACloneOfItsDiskByTheFileSystem(t *testing.T) {
+	s := newTwoHostRotation(t, "directory")
+	s.mount(s.dir)
+	clone, err := exec.Command("cp", "-a", s.dir, filepath.Join(s.shelf, "clone")).CombinedOutput()
+	require.NoError(t, err, "%s", clone)
+	s.nights(3)
+	s.changeRoles()
+	s.nights(1)
+	s.swap(s.dir, "first", "clone")
+	s.mount(s.dir)
+	s.nights(2)
+
+	s.changeRoles()
+	require.NotContains(t, s.nights(2), "vanished")
+	require.NotContains(t, s.run(0, s.onMaster("status")), "has lost backups")
 }
 
 func TestAFormerMasterThatDoesNotFollowIsMissed(t *testing.T) {

@@ -158,10 +158,11 @@ func SetFoundEpoch(h *Hint, own, found int) {
 	}
 }
 
-// The keys about the file system in the hint about a target, and their values.
+// The keys about the disk or the bucket in the hint about a target, and their values.
 const (
 	keyMount        = "mount"         // a diskspace.Mount in JSON
 	keyWasUnmounted = "was unmounted" // "yes"
+	keyEpochStored  = "epoch stored"  // an epoch, a colon, and a time in RFC 3339
 	keyReachesOf    = "reaches of"    // an epoch
 )
 
@@ -190,8 +191,24 @@ func SetMount(h *Hint, m diskspace.Mount) {
 // may then have the same log as the target.
 func WasUnmounted(h Hint) bool { return h.Told[keyWasUnmounted] != "" }
 
-// AreReachesOf reports whether a shipment in an epoch has dropped the records of chains from before this host took
-// over. A shipment that keeps failing must not drop the new ones too.
+// HasEpochStored reports whether a shipment has asked for EpochStored, also if it got no answer.
+func HasEpochStored(h Hint, epoch int) bool {
+	return strings.HasPrefix(h.Told[keyEpochStored], strconv.Itoa(epoch)+":")
+}
+
+// EpochStored returns when the target stored the first entry of an epoch, by its own clock; zero: that is unknown.
+func EpochStored(h Hint, epoch int) time.Time {
+	at, _ := time.Parse(time.RFC3339Nano, strings.TrimPrefix(h.Told[keyEpochStored], strconv.Itoa(epoch)+":"))
+	return at
+}
+
+// SetEpochStored records the answer of EpochStored for the newest epoch of the target.
+func SetEpochStored(h *Hint, epoch int, at time.Time) {
+	h.SetReason(keyEpochStored, strconv.Itoa(epoch)+":"+at.UTC().Format(time.RFC3339Nano))
+}
+
+// AreReachesOf reports whether a shipment in an epoch has decided if the records of chains from before this host took
+// over still hold. A shipment that keeps failing must not drop the new ones too.
 func AreReachesOf(h Hint, epoch int) bool { return h.Told[keyReachesOf] == strconv.Itoa(epoch) }
 
 // SetReachesOf records that a shipment has done so.
