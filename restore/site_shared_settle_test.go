@@ -124,14 +124,15 @@ func (s *site) sharedMaster() *siteHost {
 			continue
 		}
 		err := s.deliver(h)
+		if errors.Is(err, fault.Diverged) && s.isMasterOfTarget(h) && s.hasRivalInRepository(h) {
+			s.outcomes["the second target has brought a rival's promotion"]++
+			s.begunAnew(h)
+			err = s.deliver(h)
+		}
 		if succeeds(h, err) {
 			return h
 		}
-		e := s.newest(s.followed(h))
-		zeros := s.state(h).Zeros
-		isItsOwn := e.Head.Epoch == 1 || len(zeros) > 0 && zeros[len(zeros)-1].Ref() == e.Zero
-		require.False(s.t, isItsOwn && !e.Kind.Closes() && e.Kind != history.Offered,
-			"the target refuses its master: %v", refusals)
+		require.False(s.t, s.isMasterOfTarget(h), "the target refuses its master: %v", refusals)
 		require.True(s.t, errors.Is(err, fault.Refused) || errors.Is(err, fault.Diverged), "%v", refusals)
 	}
 	for _, asItIs := range []bool{false, true} {
@@ -145,4 +146,19 @@ func (s *site) sharedMaster() *siteHost {
 	}
 	require.Fail(s.t, "nobody is the master, and nobody can be promoted", "%v", refusals)
 	return nil
+}
+
+// isMasterOfTarget reports whether the newest epoch of the shared target is a host's own, and still open.
+func (s *site) isMasterOfTarget(h *siteHost) bool {
+	e := s.newest(s.followed(h))
+	zeros := s.state(h).Zeros
+	isItsOwn := e.Head.Epoch == 1 || len(zeros) > 0 && zeros[len(zeros)-1].Ref() == e.Zero
+	return isItsOwn && !e.Kind.Closes() && e.Kind != history.Offered
+}
+
+// hasRivalInRepository reports whether a host's repository has the promotion of another host to the same epoch. A
+// shipment copies it there if it comes before the first backup.
+func (s *site) hasRivalInRepository(h *siteHost) bool {
+	e, st := s.newest(h), s.state(h)
+	return e.Head.Epoch > 1 && e.Head.Epoch == st.Epoch() && st.Zeros.Find(e.Zero) == nil
 }
