@@ -1,8 +1,6 @@
 package ssh_test
 
 import (
-	"bytes"
-	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -13,22 +11,20 @@ import (
 
 func TestTheConfigurationRestrictsAlgorithmsAndAddresses(t *testing.T) {
 	s, home := sshtest.StartTrusted(t, sshtest.Options{}) // its host key is ed25519
-	for _, c := range []struct{ config, refusal, warning string }{
-		{"Ciphers aes256-ctr\nMACs -*-etm*\nKexAlgorithms curve25519-sha256@libssh.org", "", ""},
-		{"HostKeyAlgorithms +ssh-rsa\nAddressFamily inet", "", ""},
-		{"HostKeyAlgorithms -ssh-ed25519*", "no SSH algorithm in common", ""},
-		{"HostKeyAlgorithms rsa-sha2-512", "no SSH algorithm in common", ""},
-		{"Ciphers unheard-of", "", "Ciphers"},
-		{"AddressFamily inet6", "no suitable address", ""},
+	for _, c := range []struct{ config, refusal string }{
+		{"Ciphers aes256-ctr\nMACs -*-etm*\nKexAlgorithms curve25519-sha256@libssh.org", ""},
+		{"HostKeyAlgorithms +ssh-rsa\nAddressFamily inet", ""},
+		{"HostKeyAlgorithms -ssh-ed25519*", "no SSH algorithm in common"},
+		{"HostKeyAlgorithms rsa-sha2-512", "no SSH algorithm in common"},
+		{"Ciphers unheard-of", "Ciphers"},
+		{"AddressFamily inet6", "no suitable address"},
 	} {
 		home.Write("config", c.config+"\n")
-		var said bytes.Buffer
-		err := reach(t, s, ssh.Options{Log: slog.New(slog.NewTextHandler(&said, nil))})
+		err := reach(t, s, ssh.Options{})
 		if c.refusal == "" {
 			require.NoError(t, err, c.config)
 		} else {
 			require.ErrorContains(t, err, c.refusal, c.config)
 		}
-		require.Contains(t, said.String(), c.warning)
 	}
 }

@@ -37,6 +37,8 @@ type hostConfig struct {
 	keyName          string // its name in known_hosts, host:port
 	knownHosts       []string
 	hashKnownHosts   bool
+	revoked          []string // the files of RevokedHostKeys
+	leastRSABits     int      // of a host key
 	identities       []string // files of private keys
 	certificates     []string
 	identitiesOnly   bool
@@ -54,30 +56,25 @@ func loadConfig(home, system string, log *slog.Logger) (*config, error) {
 	c := &config{home: home, log: log}
 	for _, f := range []*configFile{{name: filepath.Join(home, ".ssh", "config")}, {name: system, system: true}} {
 		var err error
-		if f.lines, err = readLines(f.name); errors.Is(err, fs.ErrNotExist) {
-			continue
+		f.lines, err = readLines(f.name)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+		case errors.Is(err, fs.ErrPermission) && f.system: // ssh skips it too
+			log.Warn("a file of ssh's configuration is not applied", "file", f.name, "err", err)
+		case err != nil:
+			return nil, f.unusable(err)
+		default:
+			c.files = append(c.files, f)
 		}
-		if err := c.judge(f, err); err != nil {
-			return nil, err
-		}
-		c.files = append(c.files, f)
 	}
 	return c, nil
 }
 
-// judge returns the refusal for an error in the user's own file: a connection that ignores a setting would be worse.
-// The user may not be able to change the system's file, so an error there is a warning.
-func (c *config) judge(f *configFile, err error) error {
-	switch {
-	case err == nil:
-	case f.system:
-		c.log.Warn("a file of ssh's configuration is not applied in full; use --ssh-command ssh", "file", f.name,
-			"err", err)
-	default:
-		return unconnected("%s cannot be used", f.name).Because(err).
-			Remedy("correct that line, or restrict it to other hosts\notherwise connect with --ssh-command ssh")
-	}
-	return nil
+// unusable returns the refusal for an error in a file. The lines that would be skipped may revoke a host key.
+func (f *configFile) unusable(err error) error {
+	return unconnected("%s cannot be used", f.name).Because(err).
+		Remedy("correct that line, or override it for this host at the top of ~/.ssh/config\n" +
+			"otherwise connect with --ssh-command ssh")
 }
 
 // host returns the settings for h. The user and port of h override those of the files.
@@ -88,8 +85,10 @@ func (c *config) host(h Host) (*hostConfig, error) {
 	}
 	r := &hostConfig{user: e.user(), port: e.port(),
 		identitiesOnly: isOn(e.get("identitiesonly")), hashKnownHosts: isOn(e.get("hashknownhosts")),
-		family:     map[string]string{"inet": "4", "inet6": "6"}[strings.ToLower(e.get("addressfamily"))],
-		algorithms: algorithms{e.get("ciphers"), e.get("macs"), e.get("kexalgorithms"), e.get("hostkeyalgorithms")}}
+		family: map[string]string{"inet": "4", "inet6": "6"}[strings.ToLower(e.get("addressfamily"))],
+		algorithms: algorithms{e.get("ciphers"), e.get("macs"), e.get("kexalgorithms"), e.get("hostkeyalgorithms"),
+			e.get("casignaturealgorithms")}}
+	r.leastRSABits, _ = strconv.Atoi(e.get("requiredrsasize")) // 0 if it is not set
 	if r.user == "" {
 		return nil, fault.New(fault.Usage, "no user is given for %s, and this process has no user name", h.Name).
 			Keeping("no connection was made").Remedy("give the user in the URL: sftp://user@%s/...", h.Name)
@@ -147,6 +146,7 @@ func (e *evaluation) paths(r *hostConfig) error {
 	}
 	r.knownHosts = append(expand("UserKnownHostsFile", "~/.ssh/known_hosts", "~/.ssh/known_hosts2"),
 		expand("GlobalKnownHostsFile", "/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2")...)
+	r.revoked = expand("RevokedHostKeys")
 	r.identities = expand("IdentityFile", "~/.ssh/id_rsa", "~/.ssh/id_ecdsa", "~/.ssh/id_ecdsa_sk",
 		"~/.ssh/id_ed25519", "~/.ssh/id_ed25519_sk")
 	r.certificates = expand("CertificateFile")

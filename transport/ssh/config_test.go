@@ -149,6 +149,13 @@ func TestIncludedFilesCountWhereTheyStand(t *testing.T) {
 // systemSays returns the settings of bms2 for a configuration of the system that includes a file, and the log.
 func systemSays(t *testing.T, own, included string) (*hostConfig, string) {
 	t.Helper()
+	h, said, err := withSystem(t, own, included)
+	require.NoError(t, err)
+	return h, said
+}
+
+func withSystem(t *testing.T, own, included string) (*hostConfig, string, error) {
+	t.Helper()
 	home, _, err := configOf(t, own)
 	require.NoError(t, err)
 	dir := t.TempDir()
@@ -160,17 +167,32 @@ func systemSays(t *testing.T, own, included string) (*hostConfig, string) {
 	c, err := loadConfig(home, filepath.Join(dir, "ssh_config"), slog.New(slog.NewTextHandler(&said, nil)))
 	require.NoError(t, err)
 	h, err := c.host(Host{Name: "bms2"})
-	require.NoError(t, err)
-	return h, said.String()
+	return h, said.String(), err
+}
+
+func TestATrustSettingOfTheSystemIsNeverSkipped(t *testing.T) {
+	for system, override := range map[string]string{
+		"Match exec true\n\tRevokedHostKeys /etc/revoked\n":    "RevokedHostKeys /etc/revoked",
+		"Match exec true\n\tGlobalKnownHostsFile /etc/known\n": "GlobalKnownHostsFile /etc/known",
+		"Match exec true\n\tKnownHostsCommand /bin/keys %H\n":  "KnownHostsCommand none",
+		"User a b\nRevokedHostKeys /etc/revoked\n":             "User a",
+	} {
+		_, _, err := withSystem(t, "", system)
+		require.ErrorContains(t, err, "50-site.conf", system)
+		require.NotEmpty(t, fault.Next(err))
+
+		_, said := systemSays(t, "Host bms2\n\t"+override+"\n", system)
+		require.Empty(t, said)
+	}
 }
 
 // Fedora and RHEL ship "Match final all" in a file that the system's configuration includes.
 func TestAMatchOfTheSystemThatChangesNothingIsQuiet(t *testing.T) {
-	h, said := systemSays(t, "", "Match final all\n\tUser late\n\tInclude no.such\n\tRequiredRSASize 2048\n"+
+	h, said := systemSays(t, "", "Match final all\n\tUser late\n\tInclude no.such\n\tVerifyHostKeyDNS yes\n"+
 		"  match = host bms2 exec \"true\" # here\n\tForwardX11 yes\n"+
 		"Match host bms2\n\tHostName bms2.example.org\nMatch all\n\tUser zope\n")
 	require.Equal(t, []string{"zope", "bms2.example.org", "2222"}, []string{h.user, h.name, h.port})
-	require.Contains(t, said, "RequiredRSASize")
+	require.Contains(t, said, "VerifyHostKeyDNS")
 	require.NotContains(t, said, "level=WARN")
 }
 
@@ -178,7 +200,7 @@ func TestASettingThatIsNotAppliedIsAWarningUntilItIsOverridden(t *testing.T) {
 	for _, c := range []struct{ system, says, override string }{
 		{"Match exec true\n\tProxyCommand proxy %h\nMatch final\n", "Match exec true", "ProxyCommand none"},
 		{"Match exec true\n\tUser other\n", "50-site.conf:2", "User zope"},
-		{"RevokedHostKeys /etc/revoked\n", "RevokedHostKeys", "RevokedHostKeys none"},
+		{"BindInterface eth1\n", "BindInterface", "BindInterface none"},
 		{"CanonicalizeHostname yes\nCanonicalDomains example.org\n", "CanonicalDomains", "CanonicalizeHostname no"},
 	} {
 		h, said := systemSays(t, "", c.system)

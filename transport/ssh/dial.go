@@ -197,25 +197,25 @@ func (d *dialer) handshake(ctx context.Context, below *link, host *hostConfig) (
 	if err != nil {
 		return nil, err
 	}
+	id := &identity{host: host}
+	defer id.close()
+	client := &ssh.ClientConfig{
+		User: host.user, Auth: []ssh.AuthMethod{ssh.PublicKeysCallback(id.signers)},
+		HostKeyCallback: keys.check, HostKeyAlgorithms: keys.algorithms(), ClientVersion: "SSH-2.0-zodbrepl",
+	}
+	if err := host.algorithms.restrict(client); err != nil {
+		return nil, err
+	}
+
 	addr := net.JoinHostPort(host.name, host.port)
 	raw, err := d.tcp(ctx, below, host.family, addr)
 	if err != nil {
 		return nil, err
 	}
-	id := &identity{host: host}
-	defer id.close()
 	conn := &meteredConn{Conn: raw}
 	// The channel of a jump host has no deadlines. Close ends the handshake on every kind of connection.
 	timer := time.AfterFunc(d.Timing.Handshake, func() { conn.Close() })
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	client := &ssh.ClientConfig{
-		User: host.user, Auth: []ssh.AuthMethod{ssh.PublicKeysCallback(id.signers)},
-		HostKeyCallback: keys.check, HostKeyAlgorithms: keys.algorithms(), ClientVersion: "SSH-2.0-zodbrepl",
-	}
-	for _, keyword := range host.algorithms.restrict(client) {
-		d.Log.Warn("a setting of ssh's configuration is not applied", "host", host.name,
-			"reason", keyword+": none of its algorithms is supported", "next", "connect with --ssh-command ssh")
-	}
 	c, chans, reqs, err := ssh.NewClientConn(conn, addr, client)
 	timely := timer.Stop()
 	stop()

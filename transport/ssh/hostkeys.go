@@ -1,6 +1,7 @@
 package ssh
 
 import (
+	"crypto/rsa"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -80,17 +81,58 @@ func (k *hostKeys) check(_ string, _ net.Addr, key ssh.PublicKey) error {
 	return k.refused
 }
 
+// distrust returns the refusal of a key that ssh's configuration excludes, whether or not known_hosts has it.
+func (k *hostKeys) distrust(key ssh.PublicKey) error {
+	for _, file := range k.host.revoked {
+		isRevoked, err := isRevokedIn(file, key)
+		if err != nil {
+			return unsent("the revoked host keys in %s cannot be read", file).Because(err).
+				Remedy("repair that file or its permissions, or correct RevokedHostKeys in ssh's configuration")
+		}
+		if isRevoked {
+			return k.revoked(key, file)
+		}
+	}
+
+	if bits := rsaBits(key); bits != 0 && bits < k.host.leastRSABits {
+		return unsent("host key of %s has %d bits, and RequiredRSASize in ssh's configuration is %d", k.host.keyName,
+			bits, k.host.leastRSABits).Remedy("give the host a longer key, and put that into known_hosts")
+	}
+	if cert, ok := key.(*ssh.Certificate); ok && !allows(k.host.algorithms.signatures, cert.Signature.Format) {
+		return unsent("host certificate of %s is signed with %s, which CASignatureAlgorithms in ssh's "+
+			"configuration excludes", k.host.keyName, cert.Signature.Format).
+			Remedy("sign the key of the host again, with an allowed algorithm")
+	}
+	return nil
+}
+
+// rsaBits returns the length of an RSA key, and 0 for any other kind.
+func rsaBits(key ssh.PublicKey) int {
+	if key, ok := plainKey(key).(ssh.CryptoPublicKey); ok {
+		if key, ok := key.CryptoPublicKey().(*rsa.PublicKey); ok {
+			return key.N.BitLen()
+		}
+	}
+	return 0
+}
+
+func (k *hostKeys) revoked(key ssh.PublicKey, where string) error {
+	return unsent("host key of %s is revoked: %s", k.host.keyName, fingerprint(key)).Because(errors.New(where)).
+		Remedy("do not connect: another person may have that key. Give the host a new one, and put that into " +
+			"known_hosts")
+}
+
 func (k *hostKeys) verdict(key ssh.PublicKey) error {
+	if err := k.distrust(key); err != nil {
+		return err
+	}
 	err := k.db.HostKeyCallback()(k.host.keyName, &net.TCPAddr{IP: net.IPv4zero}, key)
 	var revoked *xknownhosts.RevokedError
 	switch {
 	case err == nil:
 		return nil
 	case errors.As(err, &revoked):
-		return unsent("host key of %s is revoked: %s", k.host.keyName, fingerprint(key)).
-			Because(fmt.Errorf("%s:%d", revoked.Revoked.Filename, revoked.Revoked.Line)).
-			Remedy("do not connect: another person may have that key. Give the host a new one, and put that into " +
-				"known_hosts")
+		return k.revoked(key, fmt.Sprintf("%s:%d", revoked.Revoked.Filename, revoked.Revoked.Line))
 	case !errors.As(err, new(*xknownhosts.KeyError)):
 		return unsent("host certificate of %s is not valid: %s", k.host.keyName, fingerprint(key)).Because(err).
 			Remedy("check the expiry date and the host names of the certificate, on that host: " +
@@ -178,9 +220,7 @@ func (k *hostKeys) add(key ssh.PublicKey) error {
 }
 
 func fingerprint(key ssh.PublicKey) string {
-	if cert, ok := key.(*ssh.Certificate); ok {
-		key = cert.Key
-	}
+	key = plainKey(key)
 	return fmt.Sprintf("%s (%s)", ssh.FingerprintSHA256(key), shortType(key))
 }
 

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/ssh"
 
 	"zodbrepl/internal/testing/testkit"
 )
@@ -160,5 +161,34 @@ func TestOpenSSHReadsRandomConfigurationsAlike(t *testing.T) {
 		files := map[string]string{"config": text("DIR/conf.d/*", "conf.d/a", "DIR/last"),
 			"conf.d/a": text("DIR/last"), "conf.d/b": text("missing"), "last": text("missing")}
 		agrees(t, files, Host{pick("", "", "zope"), pick("a", "b", "A", "a.org"), pick("", "", "24")})
+	}
+}
+
+func TestOpenSSHRevokesTheSameKeys(t *testing.T) {
+	t.Chdir(t.TempDir())
+	keygen := func(args string) error { return exec.Command("ssh-keygen", strings.Split(args, " ")...).Run() }
+	require.NoError(t, keygen("-t ed25519 -N  -f ca"))
+	for serial, name := range []string{"a", "b", "c"} {
+		require.NoError(t, keygen("-t ed25519 -N  -f "+name))
+		require.NoError(t, keygen(fmt.Sprintf("-s ca -h -I %s -z %d %[1]s.pub", name, 100+serial)))
+	}
+	read := func(name string) []byte {
+		content, err := os.ReadFile(name)
+		require.NoError(t, err)
+		return content
+	}
+
+	for _, revoked := range []string{"serial: 101", "serial: 101-9000", "serial: 95\nserial: 97\nserial: 102", "id: b",
+		"key: " + string(read("a.pub")), "sha1: " + string(read("b.pub")), "sha256: " + string(read("c.pub")),
+		"key: " + string(read("ca.pub")), string(read("b-cert.pub"))} {
+		require.NoError(t, os.WriteFile("spec", []byte(revoked+"\n"), 0o600))
+		require.NoError(t, keygen("-k -f krl -s ca.pub spec"))
+		for _, name := range strings.Fields("a.pub b.pub c.pub a-cert.pub b-cert.pub c-cert.pub") {
+			key, _, _, _, err := ssh.ParseAuthorizedKey(read(name))
+			require.NoError(t, err)
+			is, err := isRevokedIn("krl", key)
+			require.NoError(t, err)
+			require.Equal(t, keygen("-Q -f krl "+name) != nil, is, "%s with %s", name, revoked)
+		}
 	}
 }

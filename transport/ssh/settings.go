@@ -8,6 +8,7 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -15,32 +16,41 @@ import (
 type usage int
 
 const (
-	unrelated usage = iota // it concerns terminals, forwarding, passwords or timeouts, which the package does not use
-	noted                  // it restricts or adds ways to log in, and is not applied; the verbose log says so
-	warned                 // it changes the route or the trust in a host, and is not applied
-	single                 // it has one word, and the first line counts
-	several                // it has several words, and the first line counts
-	collected              // it has one word, and every line counts
+	unrelated  usage = iota // it concerns terminals, forwarding, passwords or timeouts, which the package does not use
+	noted                   // it restricts or adds ways to log in, and is not applied; the verbose log says so
+	warned                  // it changes the route to a host, and is not applied
+	forbidding              // it may deny the trust in a host, so no connection is made
+	single                  // it has one word, and the first line counts
+	several                 // it has several words, and the first line counts
+	collected               // it has one word, and every line counts
 )
 
 func usageOf(key string) usage {
 	switch key {
 	case "hostname", "user", "port", "addressfamily", "hostkeyalias", "hashknownhosts", "identitiesonly",
-		"identityagent", "canonicalizehostname", "ciphers", "macs", "kexalgorithms", "hostkeyalgorithms":
+		"identityagent", "canonicalizehostname", "ciphers", "macs", "kexalgorithms", "hostkeyalgorithms",
+		"casignaturealgorithms", "requiredrsasize":
 		return single
 	case "userknownhostsfile", "globalknownhostsfile", "proxyjump", "proxycommand", "canonicaldomains",
-		"canonicalizepermittedcnames":
+		"canonicalizepermittedcnames", "revokedhostkeys":
 		return several
 	case "identityfile", "certificatefile":
 		return collected
-	case "bindaddress", "bindinterface", "revokedhostkeys", "knownhostscommand", "refuseconnection":
+	case "bindaddress", "bindinterface":
 		return warned
-	case "pubkeyacceptedalgorithms", "pubkeyacceptedkeytypes", "casignaturealgorithms", "requiredrsasize",
-		"pubkeyauthentication", "preferredauthentications", "pkcs11provider", "securitykeyprovider",
-		"verifyhostkeydns":
+	case "knownhostscommand", "refuseconnection": // the command may print @revoked
+		return forbidding
+	case "pubkeyacceptedalgorithms", "pubkeyacceptedkeytypes", "pubkeyauthentication", "preferredauthentications",
+		"pkcs11provider", "securitykeyprovider", "verifyhostkeydns":
 		return noted
 	}
 	return unrelated
+}
+
+// decidesTrust reports whether an applied keyword determines which host keys are accepted.
+func decidesTrust(key string) bool {
+	return slices.Contains([]string{"revokedhostkeys", "userknownhostsfile", "globalknownhostsfile", "hostkeyalias",
+		"hostkeyalgorithms", "casignaturealgorithms", "requiredrsasize"}, key)
 }
 
 // evaluation finds the settings for one host, as ssh does: it goes through the lines in their order, and a Match sees
@@ -87,9 +97,8 @@ func (c *config) evaluate(h Host) (*evaluation, error) {
 // pass goes through all files once.
 func (e *evaluation) pass() error {
 	for _, f := range e.files {
-		err := e.apply(f, f.lines, block{applies: yes}, 0)
-		if err := e.judge(f, err); err != nil {
-			return err
+		if err := e.apply(f, f.lines, block{applies: yes}, 0); err != nil {
+			return f.unusable(err)
 		}
 	}
 	return nil
@@ -194,10 +203,12 @@ func (e *evaluation) set(f *configFile, l line, b block) error {
 		e.told[l.where] = true
 	case use == warned && !isOff(l.words[0]):
 		e.warn(l, "it is not supported")
-	case b.applies == maybe && use != warned:
+	case use == forbidding && !isOff(l.words[0]):
+		return errors.New("it may forbid this connection, and only ssh itself can apply it")
+	case b.applies == maybe && use != warned && use != forbidding:
 		why := fmt.Sprintf("it depends on Match %s (%s), which cannot be evaluated", strings.Join(b.doubt.words, " "),
 			b.doubt.where)
-		if !f.system {
+		if !f.system || decidesTrust(key) {
 			return errors.New(why)
 		}
 		e.warn(l, why)
@@ -216,6 +227,9 @@ func check(l line, use usage) error {
 	case "port":
 		n, err := net.LookupPort("tcp", value)
 		valid = err == nil && n > 0
+	case "requiredrsasize":
+		_, err := strconv.ParseUint(value, 10, 31)
+		valid = err == nil
 	case "identitiesonly", "hashknownhosts":
 		valid = isOn(value) || value == "no" || value == "false"
 	case "addressfamily":
