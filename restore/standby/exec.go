@@ -14,7 +14,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/nodename"
-	"zodbrepl/internal/text/plain"
 )
 
 const (
@@ -40,7 +39,7 @@ func startZEO(ctx context.Context, data, command string) error {
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // stdout has the result
 	err := cmd.Run()
 	if err != nil {
-		err = fmt.Errorf("the command failed: %s: %w", plain.Command(command), err)
+		err = fmt.Errorf("the command of --exec failed: %w", err) // its text may contain a secret
 	} else {
 		err = serves(ctx, data, before, opens, settles)
 	}

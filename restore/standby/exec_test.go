@@ -47,9 +47,10 @@ func TestACommandThatFailsAfterItHasStartedTheServer(t *testing.T) {
 	restoretest.Simulate(t, func(t *testing.T) {
 		p := restoretest.Following(t)
 		_, err := p.Promote(func(o *standby.PromoteOptions) {
-			o.Exec = server + " exit 1"
+			o.Exec = server + " exit 1 # hunter2"
 		})
-		require.ErrorContains(t, err, "serves it: the command failed")
+		require.ErrorContains(t, err, "serves it: the command of --exec failed")
+		require.NotContains(t, fault.Explain(err), "hunter2")
 		require.Equal(t, 1, fault.ExitCode(err))
 	})
 }

@@ -1,6 +1,7 @@
 // Package hook runs the operator's shell commands around an operation. A hook gets the result as JSON on standard
 // input and in environment variables. When it exceeds its time limit or a signal arrives, all its processes are ended.
-// Only the end of its output is kept, without passwords.
+// Only the end of its output is kept, without passwords. Messages become notifications, so they have the name of a
+// hook, and never its command line, which may contain a secret.
 //
 // A command makes one Runner for each database. An empty command line is no hook, so the calls need no conditions:
 //
@@ -71,7 +72,7 @@ func (r *Runner) Before(ctx context.Context, operation, command string) error {
 	if err == nil {
 		return nil
 	}
-	return fault.New(nil, "the command before %s failed: %s", operation, plain.Command(command)).Because(err).
+	return fault.New(nil, "the command before %s failed", operation).Because(err).
 		Keeping("nothing was done").Remedy("make that command succeed, then run zodbrepl %s again", operation)
 }
 
@@ -81,7 +82,7 @@ func (r *Runner) BeforeReplay(ctx context.Context, command string) error {
 	if err == nil {
 		return nil
 	}
-	return fault.New(nil, "the command before a replay failed: %s", plain.Command(command)).Because(err).
+	return fault.New(nil, "the command before a replay failed").Because(err).
 		Keeping("nothing was applied").Remedy("make that command succeed; watch retries by itself")
 }
 
@@ -111,11 +112,11 @@ func (r *Runner) Follow(ctx context.Context, s Spec) error {
 	}
 	output, err := r.run(ctx, s)
 	err = fault.Stopped(ctx, err)
-	name, line := s.Name+" "+s.Operation, plain.Command(s.Command)
+	name := s.Name + " " + s.Operation
 	if err != nil {
-		r.Log.Warn("a hook has failed", "hook", name, "command", line, "output", output, "err", err)
+		r.Log.Warn("a hook has failed", "hook", name, "output", output, "err", err)
 	} else if output != "" {
-		r.Log.Info("a hook has finished", "hook", name, "command", line, "output", output)
+		r.Log.Info("a hook has finished", "hook", name, "output", output)
 	}
 	return err
 }
@@ -156,7 +157,12 @@ func (r *Runner) run(ctx context.Context, s Spec) (output string, err error) {
 	case errors.Is(err, exec.ErrWaitDelay): // it has left a process behind, such as a server
 		err = nil
 	}
-	return plain.WithoutPassword(end.String()), err
+
+	output = end.String()
+	for line := range strings.SplitSeq(s.Command, "\n") { // bash quotes the line that has a syntax error
+		output = strings.ReplaceAll(output, "`"+line+"'", "`...'")
+	}
+	return plain.WithoutPassword(output), err
 }
 
 // environment returns the variables of the hook. Those of options are the ones that zodbrepl itself reads.

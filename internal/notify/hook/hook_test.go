@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -118,5 +119,29 @@ func TestForeignTextBeginsNoLineOfAVariable(t *testing.T) {
 	for _, variable := range []string{`ERROR=x\x0aBcc: forged\x1b[2J`, `RESULT_SUMMARY=x\x0aBcc: forged\x1b[2J`,
 		"RESULT_TEXT=two\nlines" + `\x1b`, "RESULT_FILE=/srv/a\u00a0b"} {
 		require.Contains(t, read(t, "env"), "ZODBREPL_"+variable+"\n")
+	}
+}
+
+// Errors and warnings become notifications.
+func TestNoMessageHasTheCommandLineOfAHook(t *testing.T) {
+	r, log := newRunner(t)
+	for _, command := range []string{
+		": -u admin:hunter2; echo denied; exit 7",
+		"true\n: hunter2; printf '%s%s\\n' 'denied: `' \"$(cat line)'\"; exit 7", // as bash quotes a syntax error
+	} {
+		_, line, _ := strings.Cut(command, "\n")
+		require.NoError(t, os.WriteFile("line", []byte(line), 0o600))
+		log.Reset()
+		require.Error(t, r.Follow(t.Context(), Spec{Name: "after", Operation: "backup", Command: command}))
+
+		for name, message := range map[string]string{
+			"after backup":    log.String(),
+			"before backup":   fault.Explain(r.Before(t.Context(), "backup", command)),
+			"before a replay": fault.Explain(r.BeforeReplay(t.Context(), command)),
+		} {
+			require.Contains(t, message, name)
+			require.Contains(t, message, "denied")
+			require.NotContains(t, message, "hunter2")
+		}
 	}
 }

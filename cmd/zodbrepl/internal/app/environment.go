@@ -14,7 +14,6 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/textfile"
 )
 
@@ -54,7 +53,6 @@ func (s Setting) variable() (v Variable, err error) {
 				Remedy("give a readable file that contains the value, or give the value itself in %s", v.Name)
 		}
 		v.Name += FileSuffix
-		plain.KeepSecret(v.Values[0])
 	case text == "":
 		return v, nil
 	case !s.IsList():
