@@ -2,6 +2,7 @@ package search
 
 import (
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,15 +39,12 @@ func (f Form) Clean() Form {
 // query is a parsed Form.
 type query struct {
 	user     string
-	paths    []string // as typed, and without the escapes of a URL
+	paths    []string // as typed, and as a description would have it
 	from, to filestorage.TID
 }
 
 func (f Form) parse(now time.Time) (q query, err error) {
-	q = query{user: fold(f.User), paths: []string{fold(strings.TrimRight(f.Path, "/"))}, to: catalog.End}
-	if unescaped, err := url.PathUnescape(q.paths[0]); err == nil && unescaped != q.paths[0] {
-		q.paths = append(q.paths, fold(unescaped))
-	}
+	q = query{user: fold(f.User), paths: spellings(f.Path), to: catalog.End}
 	if f.From != "" {
 		from, err := moment.ParseStart(f.From, now)
 		if err != nil {
@@ -74,6 +72,28 @@ func (f Form) parse(now time.Time) (q query, err error) {
 		q.to = min(q.to, older)
 	}
 	return q, nil
+}
+
+// spellings returns a path as it is typed, and without what an address from a browser adds to the path of an item:
+// escapes, a host name, the prefix of the REST API, and a view.
+func spellings(typed string) []string {
+	typed = fold(strings.TrimRight(typed, "/"))
+	item := typed
+	if unescaped, err := url.PathUnescape(typed); err == nil {
+		item = fold(unescaped)
+	}
+	all := []string{typed, item}
+
+	if first, rest, ok := strings.Cut(item, "/"); ok && strings.Contains(first, ".") {
+		item = "/" + rest
+	} else if ok && first != "" {
+		item = "/" + item
+	}
+	item, _, _ = strings.Cut(strings.Replace(item, "/++api++", "", 1), "/@@")
+	if item = strings.TrimSuffix(item, "/view"); item != "" {
+		all = append(all, item)
+	}
+	return slices.Compact(all)
 }
 
 // FieldError is a field of a Form that cannot be understood.
@@ -104,9 +124,23 @@ func (q query) matches(user, description string) bool {
 	}
 	if r := RequestOf(description); r.Action != Changes {
 		for _, path := range q.paths {
-			if strings.HasPrefix(path, fold(r.Path)+"/") {
+			if mayBeBelow(path, fold(r.Path)) {
 				return true
 			}
+		}
+	}
+	return false
+}
+
+// mayBeBelow reports whether a path may be that of an item below a folder. The path of a public address begins at the
+// root of its virtual host, which is the site or a folder in it, so it omits the first names of the folder's path.
+func mayBeBelow(path, folder string) bool {
+	if strings.Count(folder, "/") <= 1 { // a site, or Zope's root
+		return strings.HasPrefix(path, "/")
+	}
+	for i, c := range folder {
+		if c == '/' && strings.HasPrefix(path, folder[i:]+"/") {
+			return true
 		}
 	}
 	return false
