@@ -46,6 +46,9 @@ func (d *delivered) has(place string) bool {
 
 // deliver notes what a place has.
 func (m *master) deliver(place string, has streamed) {
+	if place == m.Repository.String() {
+		m.waits.arrive(has, time.Now())
+	}
 	m.delivered.add(place, has)
 	m.Observer.Delivered(place, has.read) // also what an increment has brought before this journal
 }
@@ -61,7 +64,8 @@ func (m *master) record(ctx context.Context) {
 		d.mu.Lock()
 		entry, tids := d.entry, maps.Clone(d.tids)
 		d.mu.Unlock()
-		if err := hints.RecordDelivered(ctx, m.Repository, entry, tids); err != nil && ctx.Err() == nil {
+		err := hints.RecordDelivered(ctx, m.Repository, entry, tids, m.waits.measured()...)
+		if err != nil && ctx.Err() == nil {
 			m.Log.Debug("cannot record the delivered commits for status", "repository", m.Repository, "err", err)
 		}
 	}

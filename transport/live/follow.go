@@ -210,6 +210,15 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 		return err
 	}
 	check := filestorage.NewChecker(m.Data, m.at.Position) // a damaged header needs an increment, which reports it
+	fresh := commits{entry: m.head.Name, after: m.at.LastTID, last: end.LastTID}
+	check.OnTransaction = func(_ int64, h filestorage.TxnHeader) error {
+		if h.TID <= m.newest { // it was committed during the last backup, so the journal before has it too
+			fresh.after = h.TID
+		} else if fresh.first == 0 {
+			fresh.first = h.TID
+		}
+		return nil
+	}
 	if _, err := check.Write(raw); err != nil {
 		return err
 	}
@@ -219,6 +228,10 @@ func (m *master) add(ctx context.Context, data *filestorage.File, end history.Bo
 	to, err := repository.BoundaryOf(data, end.Position, end.LastTID)
 	if err != nil {
 		return err
+	}
+	if fresh.first != 0 {
+		m.waits.expect(fresh)
+		m.newest = fresh.last
 	}
 	m.stream.add(journal.Frame{Start: m.at.Position, End: end.Position, Last: end.LastTID, Raw: raw, Blobs: blobs},
 		m.enc)

@@ -24,6 +24,7 @@ type master struct {
 	Options
 	stream    *stream
 	delivered delivered
+	waits     waits
 	sweepers  map[string]*sweeper // of the targets that store journals in segments
 	ownFrom   sync.Map            // by the name of a place, the entry from which on its journals are of this run
 
@@ -32,6 +33,7 @@ type master struct {
 	at   history.Boundary
 	// brought is where that ends which the journals have brought. An increment may end before.
 	brought history.Boundary
+	newest  filestorage.TID // that any journal of this run has had
 	enc     *journal.Encoder
 	chain   history.Name // of head
 	magic   string       // of that chain
