@@ -218,8 +218,12 @@ func (a *assessment) assessProblem(c Copy) {
 	if c.Unknown {
 		kind = triage.Unreadable
 	}
-	if c.Unknown || c.Problem != "" {
+	switch {
+	case c.isRemembered: // the problem is that of its target
+	case c.Unknown || c.Problem != "":
 		a.Add(kind.With(c.Next), c.Where, "%s: %s", c.Where, c.Problem).Cause = cmp.Or(c.cause, c.Problem)
+	default:
+		assessOlderChains(a, c)
 	}
 }
 

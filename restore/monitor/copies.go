@@ -94,6 +94,9 @@ type Copy struct {
 	locks     hints.Locks         // that this host sets there
 	lock      lockSample          // as read from the bucket
 	cause     string              // of the Problem, if a record or the recorded condition has it in other words
+	olderLoss error               // a chain before the newest is incomplete
+	// isRemembered: it is a standby whose status is in a target that is away.
+	isRemembered bool
 	// rolledBack is when the master recorded a rollback that this standby has yet to follow; zero: there is none.
 	rolledBack time.Time
 	// keyDrilled is when the newest drill without a fault began in an encrypted repository, perhaps zero; nil for
@@ -224,6 +227,9 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 			c.locks = hints.LocksOf(ctx, backend.Dir(dir), p.Source)
 		}
 		s.addCopy(ctx, c, p, i == 0, host)
+	}
+	if len(places) > 0 && places[0].Local != "" && repo.Known {
+		addRememberedStandbys(ctx, s, backend.Dir(places[0].Local), host)
 	}
 	s.dropEndedStandbys(ctx, places, repo)
 	s.readEvidence(ctx, places)

@@ -71,6 +71,7 @@ func (c *Copy) completeInventory(ctx context.Context, o StatusOptions) {
 	case !c.followed: // findFiles has listed what may be listed
 	case o.Local != "":
 		v.AddLogged(ctx, backend.Dir(o.Local))
+	case c.names > 0: // findFiles has listed them for the older chains
 	case !backend.AbilitiesOf(o.Source).Has(backend.StoresObjects) && v.Entries <= quickLog:
 		if files, err := o.Source.List(ctx, ""); err == nil {
 			v.AddFiles(files)

@@ -16,13 +16,20 @@ import (
 )
 
 // findFiles makes it the problem of a copy if a data file of its newest chain is missing. An entry alone does not show
-// that a repository has its transactions.
+// that a repository has its transactions. It also notes a loss in the older chains.
 func (c *Copy) findFiles(ctx context.Context, src backend.Source, full, newest history.Record) error {
-	if c.followed || isBrief(src) {
+	if isBrief(src) {
 		return nil
+	}
+	older, err := listOlder(ctx, src, full, c.followed)
+	if err != nil || c.followed && len(older.entries) == 0 {
+		return err
 	}
 	entries, err := c.listChain(ctx, src, full, newest)
 	if err != nil {
+		return err
+	}
+	if c.olderLoss, err = older.findLoss(ctx, entries); err != nil || c.followed {
 		return err
 	}
 

@@ -51,7 +51,8 @@ func (s Site) forPage(now time.Time) page.Database {
 	if st.Live != nil {
 		d.Notes = append(d.Notes, map[bool]string{true: "a", false: "no"}[*st.Live]+" live backup is running")
 	}
-	if d.IsStandby = st.isStandby(); d.IsStandby {
+	d.BacksUp = st.Data != "" && !st.isStandby()
+	if st.isStandby() {
 		d.Facts = standbyFacts(st, s.isUnpolled, at)
 	} else {
 		d.Facts, d.IsMaster = masterFacts(st, at), st.InOrder()
@@ -63,17 +64,19 @@ func (s Site) forPage(now time.Time) page.Database {
 		d.Clients = c.Connected
 	}
 	for _, c := range st.Copies {
-		shown := page.Copy{Kind: "repository", Where: c.Where,
+		shown := page.Copy{Kind: page.KindRepository, Where: c.Where,
 			Has:    st.Describe(c, "since "+at(c.Since).String(), now),
 			Reach:  c.Reach(func(t time.Time) string { return at(t).Text("2 Jan 2006 15:04 MST") }),
-			Detail: c.Space(now), IsBehind: c.Missing > 0 || !c.Since.IsZero() || !st.BehindSince.IsZero(),
-			IsStuck:  c.Problem != "" || st.isDamaged(c) || d.IsStandby && !st.Follows(),
-			Evidence: c.Evidence(now, true), Holds: st.holdsOf(c, now)}
+			Detail: c.Space(now), IsBehind: c.Missing > 0 || !c.Since.IsZero() || !st.BehindSince.IsZero() ||
+				!c.rolledBack.IsZero(),
+			IsStuck:  c.Problem != "" || st.isDamaged(c) || st.isStandby() && !st.Follows(),
+			Evidence: c.Evidence(now, true), Holds: st.holdsOf(c, now),
+			IsUnknown: c.Unknown, IsAccepted: isDamageAccepted(st, c)}
 		d.IsUnverified = d.IsUnverified || c.isNeverVerified()
 		if c.Standby {
-			shown.Kind = "standby"
+			shown.Kind = page.KindStandby
 		}
-		if d.IsStandby && !shown.IsStuck && st.LockedBy == 0 {
+		if st.isStandby() && !shown.IsStuck && st.LockedBy == 0 {
 			shown.Has = "this standby does not follow it: watch is not running"
 		}
 		d.Copies = append(d.Copies, shown)

@@ -48,11 +48,12 @@ func commands(page string) (all []string) {
 }
 
 func TestARowHasTheCommandsForTheStateBeforeIt(t *testing.T) {
-	for description, export := range map[string]string{
-		"/Plone/news/delete_confirmation":          "--path /Plone/news --at before:TID -o news-TID.zexp",
-		"/Plone/fc-delete/__call__":                "--removed-in TID -o deleted-TID.zexp",
-		"/Plone/-grüße 1/edit/__call__":            "--path '/Plone/-grüße 1' --at before:TID -o grüße_1-TID.zexp",
-		"/Plone/a\x1bb/delete_confirmation":        "--removed-in TID -o deleted-TID.zexp",
+	for description, first := range map[string]string{
+		"/Plone/news/delete_confirmation": "export -r /b --path /Plone/news --at before:TID -o news-TID.zexp",
+		"/Plone/fc-delete/__call__":       "ls -r /b --deleted --since before:TID --at TID",
+		"/Plone/-grüße 1/edit/__call__": "export -r /b --path '/Plone/-grüße 1' --at before:TID " +
+			"-o grüße_1-TID.zexp",
+		"/Plone/a\x1bb/delete_confirmation":        "ls -r /b --deleted --since before:TID --at TID",
 		"/Plone/a\xffb/edit":                       "",
 		"/Plone/login":                             "",
 		"/Control_Panel/Database/main/manage_pack": "",
@@ -62,8 +63,8 @@ func TestARowHasTheCommandsForTheStateBeforeIt(t *testing.T) {
 		code, page := visit(b.Handler(), "/transactions")
 		require.Equal(t, 200, code)
 		want := "zodbrepl recover -r /b --at before:TID -o before-TID.fs"
-		if export != "" {
-			want = "zodbrepl export -r /b " + export + "\n" + want
+		if first != "" {
+			want = "zodbrepl " + first + "\n" + want
 		}
 		tid := v.G.LastTID().String()
 		require.Equal(t, strings.ReplaceAll(want, "TID", tid), strings.Join(commands(page), "\n"), description)

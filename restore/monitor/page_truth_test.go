@@ -56,7 +56,7 @@ func TestALaterVisitShowsNewDataOrTheTimeOfTheOld(t *testing.T) {
 				return p
 			}}}}
 		again := func() string {
-			b.Set(monitor.Site{Storage: "main", Read: time.Now(), Status: &monitor.Status{}})
+			b.Set(monitor.Site{Storage: "main", Read: time.Now(), Status: &monitor.Status{Data: "Data.fs"}})
 			_, page := visit(b.Handler(), "/")
 			return page
 		}

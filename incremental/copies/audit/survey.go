@@ -209,9 +209,8 @@ func (s *survey) parts(ctx context.Context) iter.Seq2[part, error] {
 // isKilled reports whether the real repozo -k has removed a chain, which leaves its entries: the oldest data file is a
 // later full backup with repozo's index.
 func isKilled(repo *repository.Repository, chain []repository.Increment) bool {
-	files := repo.Files()
-	return len(files) > 0 && files[0].Kind == history.Full && files[0].Stamp > chain[len(chain)-1].Stamp &&
-		repo.Has(string(files[0].Stamp)+".index") && !repo.Has(repository.DatName(chain[0].Stamp))
+	return chain[len(chain)-1].Stamp < repository.KilledBefore(repo.AllNames()) &&
+		!repo.Has(repository.DatName(chain[0].Stamp))
 }
 
 // zeros returns the entries that begin the epochs.

@@ -33,12 +33,17 @@ func Recall(ctx context.Context, repo backend.Dir) []Report {
 	statuses, _, _ := repository.ReadStandbyStatuses(ctx, repo)
 	all := ReportsOf(statuses...)
 	for _, target := range hints.Targets(ctx, repo) {
-		var seen []Report
-		if json.Unmarshal([]byte(hints.SeenStandbys(hints.OfTarget(ctx, repo, target))), &seen) == nil {
-			all = append(all, seen...)
-		}
+		all = append(all, SeenIn(ctx, repo, target)...)
 	}
 	return all
+}
+
+// SeenIn returns the reports that the shipments from repo have last seen in a target.
+func SeenIn(ctx context.Context, repo backend.Dir, target string) (seen []Report) {
+	if json.Unmarshal([]byte(hints.SeenStandbys(hints.OfTarget(ctx, repo, target))), &seen) != nil {
+		return nil
+	}
+	return seen
 }
 
 // maxRemembered bounds the size of a hint.

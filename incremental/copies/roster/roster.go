@@ -27,12 +27,14 @@ type Report struct {
 	Lineage string       `json:"lineage"`
 	Entry   history.Name `json:"entry"`
 	Updated time.Time    `json:"updated_at"`
+	// IsPromoted: the status is no longer that of a standby.
+	IsPromoted bool `json:"is_promoted,omitempty"`
 }
 
 // ReportsOf returns the reports in some statuses.
 func ReportsOf(statuses ...repository.StandbyStatus) (all []Report) {
 	for _, s := range statuses {
-		all = append(all, Report{s.Node, s.Host, s.Data, s.Lineage, s.Entry.Name, s.Updated})
+		all = append(all, Report{s.Node, s.Host, s.Data, s.Lineage, s.Entry.Name, s.Updated, !s.IsStandby()})
 	}
 	return all
 }

@@ -137,11 +137,3 @@ func (p Past) nextPrune() string {
 	}
 	return fmt.Sprintf("the next prune removes %d", removed)
 }
-
-func (p Past) newest() time.Time {
-	if len(p.Chains) == 0 {
-		return time.Time{}
-	}
-	last := p.Chains[len(p.Chains)-1].Increments
-	return last[len(last)-1].At
-}

@@ -2,6 +2,7 @@ package page
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -31,11 +32,11 @@ type Database struct {
 	IsSearchable bool
 
 	// The pictures of the Past continue with these.
-	IsStandby bool
-	IsMaster  bool          // nothing keeps it from being one, so its Data.fs shows whether the database has changed
-	Pruned    time.Time     // when the last prune began
-	Waiting   time.Time     // since when a transaction has had no backup; zero: all have one
-	MaxWait   time.Duration // the limit of that; 0: there is none
+	BacksUp  bool          // Data.fs is on this host, and is no standby's, so the waits of commits are known
+	IsMaster bool          // nothing keeps it from being one, so its Data.fs shows whether the database has changed
+	Pruned   time.Time     // when the last prune began
+	Waiting  time.Time     // since when a transaction has had no backup; zero: all have one
+	MaxWait  time.Duration // the limit of that; 0: there is none
 }
 
 // Fact is the short answer to a question.
@@ -51,7 +52,15 @@ type Copy struct {
 	Holds                    []string
 	IsBehind                 bool
 	IsStuck                  bool // nothing arrives there, or from there
+	IsUnknown                bool // its state cannot be read
+	IsAccepted               bool // a person has accepted its damage
 }
+
+// The kinds of a Copy.
+const (
+	KindRepository = "repository"
+	KindStandby    = "standby"
+)
 
 // Advice is a note about a copy that is no problem.
 type Advice struct {
@@ -89,10 +98,19 @@ type copyView struct {
 	IsPlain bool
 }
 
+// hasPastProblem reports whether the reading of the Past has found something to do.
+func (d Database) hasPastProblem() bool {
+	if d.Past == nil || d.Past.Problem == "" {
+		return false
+	}
+	isAccepted := func(c Copy) bool { return c.IsAccepted && c.Where == d.Past.where }
+	return !d.Past.damaged || !slices.ContainsFunc(d.Copies, isAccepted)
+}
+
 // withPastProblem adds what only the reading of the Past has found. If the list has a problem about that repository
 // already, it is probably the same fault, and only the database's section shows it.
 func (d Database) withPastProblem(now time.Time) Database {
-	if d.Past == nil || d.Past.Problem == "" {
+	if !d.hasPastProblem() {
 		return d
 	}
 	p := d.Past.problem()
@@ -116,13 +134,16 @@ func viewOf(d Database, now time.Time) siteView {
 	for i, f := range d.Facts {
 		v.Facts[i].Detail = clip(f.Detail)
 	}
-	for _, note := range d.Notes {
-		v.Notes = append(v.Notes, clip(note))
+	v.Notes = messages(d.Notes)
+	v.Advice = nil
+	for _, a := range d.Advice {
+		v.Advice = append(v.Advice, Advice{clip(a.Where), message(a.Text), messages(a.Next)})
 	}
 	d.Copies, v.More = shorten(d.Copies)
 	for _, c := range d.Copies {
 		v.Copies = append(v.Copies, d.mark(c))
 	}
+	v.Facts = append(v.Facts, standbyFacts(v.Copies)...)
 	d.Clients, v.MoreClients = shorten(d.Clients)
 	for _, c := range d.Clients {
 		v.Clients = append(v.Clients, node.Client{Label: line(c.Label), Address: line(c.Address)})
@@ -131,11 +152,39 @@ func viewOf(d Database, now time.Time) siteView {
 		v.Lags = append(v.Lags, lagOf("Behind the repository", d.Late, 0, Moment{now, now}))
 	}
 	if d.Past != nil {
-		if v.Past = pastOf(d, now); v.Past.Chains != nil && d.Facts != nil {
+		if v.Past = pastOf(d, now); v.Past.Chains != nil && d.BacksUp {
 			v.Lags = append(v.Lags, backupLag(d, now))
 		}
 	}
 	return v
+}
+
+// standbyFacts returns the state of the worst standby in a word, or nothing if there is none.
+func standbyFacts(copies []copyView) []Fact {
+	standbys := slices.DeleteFunc(slices.Clone(copies), func(c copyView) bool { return c.Kind != KindStandby })
+	if len(standbys) == 0 {
+		return nil
+	}
+	slices.SortStableFunc(standbys, func(a, b copyView) int { return triage.Graver(a.Level, b.Level) })
+	worst := standbys[0]
+	behind := slices.IndexFunc(standbys, func(c copyView) bool { return c.IsBehind })
+	if behind >= 0 && worst.Level == triage.OK {
+		worst = standbys[behind]
+	}
+
+	f := Fact{Name: "Standby", Value: "up to date", Detail: worst.Where, Level: worst.Level}
+	if len(standbys) > 1 {
+		f.Name = fmt.Sprintf("Worst of %d standbys", len(standbys))
+	}
+	switch {
+	case worst.IsUnknown:
+		f.Value = "not known"
+	case worst.IsBehind && !worst.IsStuck:
+		f.Value = "behind"
+	case worst.Level != triage.OK:
+		f.Value = "has a problem"
+	}
+	return []Fact{f}
 }
 
 // readAt returns when the Past was read.
@@ -146,7 +195,7 @@ func pastOf(d Database, now time.Time) *pastView {
 	v := &pastView{Read: p.readAt(now)}
 	if p.Problem != "" {
 		v.Problem = new(p.problem())
-		v.Problem.Text = clip(v.Problem.Text)
+		v.Problem.Text = message(v.Problem.Text)
 	}
 	v.Timeline = timelineOf(p, d.IsMaster, v.Read)
 	if v.Chains = chainsOf(p, v.Read); v.Chains != nil {
@@ -170,9 +219,11 @@ func pastOf(d Database, now time.Time) *pastView {
 // mark returns a copy with the gravest level of the problems that concern it.
 func (d Database) mark(c Copy) copyView {
 	v := copyView{Copy: c, IsPlain: c.IsBehind}
-	v.Where, v.Has = clip(c.Where), clip(c.Has)
-	if p := d.Past; p != nil && p.Problem != "" && p.where == c.Where {
-		v.Level = p.problem().Level
+	v.Where, v.Has = clip(c.Where), message(c.Has)
+	v.Evidence = message(c.Evidence)
+	v.Holds = messages(c.Holds)
+	if d.hasPastProblem() && d.Past.where == c.Where {
+		v.Level = d.Past.problem().Level
 	}
 	for _, p := range d.Problems {
 		// A problem about no copy, as a split brain or a status that is old, may concern each of them.
@@ -180,6 +231,9 @@ func (d Database) mark(c Copy) copyView {
 			v.Level = triage.Worst(v.Level, p.Level)
 		}
 		v.IsPlain = v.IsPlain || p.About == ""
+	}
+	if c.IsUnknown && v.Level == triage.OK {
+		v.Level = triage.Unknown
 	}
 	if c.IsStuck && v.Level == triage.OK {
 		v.Level = triage.Warning

@@ -75,11 +75,7 @@ func backupLag(d Database, now time.Time) lagView {
 	if !d.Waiting.IsZero() {
 		delays = append(slices.Clip(delays), Delay{Since: d.Waiting, Until: read.Time})
 	}
-	v := lagOf("Waiting for a backup", delays, d.MaxWait, read)
-	if newest := d.Past.newest(); d.IsStandby && read.Sub(newest) > day/columns {
-		v.Notes = append(v.Notes, "No increment has arrived since "+Moment{newest, now}.String()+".")
-	}
-	return v
+	return lagOf("Waiting for a backup", delays, d.MaxWait, read)
 }
 
 // lagOf shows the delays of the day before they were read. limit is 0 if there is none.
@@ -117,7 +113,7 @@ func lagOf(title string, delays []Delay, limit time.Duration, read Moment) lagVi
 		v.Text += ", and the limit is " + span(limit)
 	}
 	if slices.Max(perhaps) > usualLimit {
-		v.Notes = append(v.Notes, "Grey: an upper bound, because a full backup copied these transactions.")
+		v.Notes = append(v.Notes, "Grey: an upper bound, as for the transactions that a full backup has copied.")
 	}
 	return v
 }

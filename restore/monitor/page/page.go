@@ -113,7 +113,7 @@ func problemsOf(all []siteView) (problems []problem) {
 			}
 			p := &problems[i]
 			if p.Level = triage.Worst(p.Level, f.Level); len(p.Findings) < maxShown {
-				p.Findings = append(p.Findings, found{name, clip(f.Text)})
+				p.Findings = append(p.Findings, found{name, message(f.Text)})
 			}
 		}
 	}
@@ -122,12 +122,7 @@ func problemsOf(all []siteView) (problems []problem) {
 }
 
 // stepsOf returns the alternatives of a next step.
-func stepsOf(next string) (steps []string) {
-	for _, step := range triage.Alternatives(next) {
-		steps = append(steps, clip(step))
-	}
-	return steps
-}
+func stepsOf(next string) []string { return messages(triage.Alternatives(next)) }
 
 // headline says in one line whether there is something to do.
 func (all page) headline() string {

@@ -43,8 +43,6 @@ let last = new Date(), timer, asked = 0;
 
 // expire shows that the page is out of date, also in its tab.
 function expire() {
-  const time = lost.querySelector("time"), shown = new Date(last.getTime() + 1000 * time.dataset.offset);
-  time.textContent = shown.toISOString().slice(0, 19).replace("T", " ") + " " + time.dataset.zone;
   lost.hidden = false;
   document.title = "Out of date - " + location.host;
   icon.href = lost.dataset.icon;
@@ -66,8 +64,8 @@ async function renew() {
     document.title = page.title;
     icon.href = page.querySelector("link").href;
     patch(document.querySelector("main"), page.querySelector("main"));
+    patch(lost, page.getElementById("lost")); // hides it, with the time of this refresh
     last = new Date();
-    lost.hidden = true;
   } catch {
     if (turn !== asked) return;
     expire();

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sort"
 	"time"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/finding/triage"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
@@ -19,7 +21,7 @@ import (
 // Past is what a repository and the end of a Data.fs tell of the time before now, for the page.
 type Past struct {
 	Chains []ChainSpan // the oldest first
-	Delays []Delay     // of the increments of the last day
+	Delays []Delay     // of the increments and the journals of the last day
 	Recent []Commit    // the last transactions, the newest first
 	// Prunes: it is known what is to be kept, and so what the next prune removes of each chain.
 	Prunes  bool
@@ -61,7 +63,7 @@ type Made struct {
 	Stored int64 // bytes
 }
 
-// Delay is the time for which the first transaction of an increment was in Data.fs alone.
+// Delay is the time for which a transaction was in Data.fs alone.
 type Delay struct {
 	Since, Until time.Time
 	AtMost       bool // it may have been shorter
@@ -116,6 +118,13 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 			removed[c.Chain] = c.Removed
 		}
 	}
+	var journaled []hints.Journaled
+	if !backend.AbilitiesOf(src).Has(backend.StoresObjects) { // no live backup has its repository there
+		journaled = hints.ReadJournaled(ctx, src)
+	}
+	for _, j := range journaled {
+		p.Delays = append(p.Delays, Delay{Since: j.Committed, Until: j.Stored})
+	}
 	var before *history.Record
 	for _, c := range stored.Stored {
 		isOld := stored.Repo.IsAbridged(c.Stamp) && now.Sub(c.Last().Made(now)) > day
@@ -134,7 +143,8 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 				if e.Data.Blobs != nil {
 					span.Blobs += e.Data.Blobs.Bytes
 				}
-				if d := delay(before, e); now.Sub(d.Until) < day && !d.Since.IsZero() {
+				if d := delay(before, e, journaled); now.Sub(d.Until) < day && !d.Since.IsZero() {
+					d.AtMost = d.AtMost || e.Epoch < stored.Past.Head.Epoch // its master may have had a journal
 					p.Delays = append(p.Delays, d)
 				}
 				before = e
@@ -153,7 +163,11 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 		p.Chains = append(p.Chains, span)
 		problems = append(problems, c.Problems...)
 	}
-	problems = slices.Concat(stored.Others, problems)
+	killed := repository.KilledBefore(stored.Repo.AllNames())
+	problems = slices.DeleteFunc(slices.Concat(stored.Others, problems), func(p repository.Problem) bool {
+		stamp := repository.StampOf(p.File)
+		return stamp != "" && stamp < killed
+	})
 	t, err := stored.Timeline(ctx)
 	if err != nil {
 		return err
@@ -185,14 +199,24 @@ func (p Past) problem() triage.Problem {
 
 // delay returns how long the first transaction waited that an increment has brought; its Since is zero if there is
 // none. Of a full it is not known which transaction was the first new one, and of a clock that was ahead not when it
-// was. It was not before the last increment.
-func delay(before, e *history.Record) Delay {
+// was. It was not before the last increment. Transactions that a journal had did not wait for the increment.
+func delay(before, e *history.Record, journaled []hints.Journaled) Delay {
 	d, until := Delay{Until: e.Created}, e.Created.Add(time.Second) // Created has whole seconds
 	switch {
 	case e.Kind == history.Delta && e.Data.Transactions > 0 && e.Data.FirstTID.Time().Before(until):
 		d.Since = e.Data.FirstTID.Time()
 	case before != nil && before.Data.LastTID < e.Data.LastTID:
 		d.Since, d.AtMost = before.Created, true
+	}
+
+	// The last run that begins in the increment, or before it.
+	i := sort.Search(len(journaled), func(i int) bool { return journaled[i].First > e.Data.LastTID }) - 1
+	switch {
+	case i < 0 || d.Since.IsZero():
+	case journaled[i].Last >= e.Data.LastTID:
+		return Delay{}
+	case !journaled[i].Last.Time().Before(d.Since):
+		d.Since, d.AtMost = journaled[i].Last.Time(), true
 	}
 	return d
 }

@@ -58,21 +58,16 @@ type link struct{ Text, URL string }
 
 // commitView is a transaction.
 type commitView struct {
-	When, Local            string // Local is "" on a host in the zone of the page
-	TID, User, Description string
-	Link                   string // to its row in a search
-	Note                   string
-	Commands               []commandView
+	When, TID, User, Description string
+	Link                         string // to its row in a search
+	Note                         string
+	Commands                     []commandView
 }
 
 type commandView struct{ Purpose, Line string }
 
 func commitOf(c Commit) commitView {
-	v := commitView{When: dated(c.Time), TID: c.TID.String(), User: line(c.User), Description: line(c.Description)}
-	if _, offset := c.Time.Local().Zone(); offset != (Moment{Time: c.Time}).Offset() {
-		v.Local = c.Time.Local().Format("15:04:05 MST")
-	}
-	return v
+	return commitView{When: dated(c.Time), TID: c.TID.String(), User: line(c.User), Description: line(c.Description)}
 }
 
 // searchLink returns a relative URL, which also works below the path of a proxy.
@@ -140,7 +135,7 @@ func (p *Search) search(q *http.Request, repositories map[string]OpenRepository,
 }
 
 func (v *searchView) fail(err error) {
-	v.Error = &problem{Level: triage.Unknown, Findings: []found{{Text: line(err.Error())}},
+	v.Error = &problem{Level: triage.Unknown, Findings: []found{{Text: errorText(err)}},
 		Next: stepsOf(fault.Next(err))}
 }
 
@@ -157,6 +152,9 @@ func (v *searchView) show(r search.Result) {
 		v.Verdict = "No match in the part that was searched."
 	default:
 		v.Verdict = "No transaction in the repository matches."
+	}
+	if v.Verdict != "" && v.Form.Path != "" {
+		v.Verdict += " A transaction may name only a folder: zodbrepl find finds an item by its name."
 	}
 	if r.Next == nil {
 		return
@@ -208,15 +206,15 @@ func (v *searchView) showScope(r search.Result) {
 		v.Scope += " Transactions that have no backup yet were not searched."
 	}
 	if r.Asked.To > r.Last && r.Hidden != nil {
-		v.Caveats = append(v.Caveats, "The newest transactions may be missing: "+line(r.Hidden.Error()))
+		v.Caveats = append(v.Caveats, "The newest transactions may be missing: "+errorText(r.Hidden))
 	}
 	for _, h := range r.Holes {
 		when := fmt.Sprintf("%s to %s", brief(h.From.Time()), dated(h.To.Time()))
 		switch {
 		case h.To == 0:
-			v.Caveats = append(v.Caveats, "Not searched, with the rest of its chain: "+line(h.Err.Error()))
+			v.Caveats = append(v.Caveats, "Not searched, with the rest of its chain: "+errorText(h.Err))
 		case h.Err != nil:
-			v.Caveats = append(v.Caveats, when+" was not searched: "+line(h.Err.Error()))
+			v.Caveats = append(v.Caveats, when+" was not searched: "+errorText(h.Err))
 		case h.Kind == catalog.Packed:
 			v.Caveats = append(v.Caveats, when+": the repository has only the transactions that a pack has left.")
 		default:
@@ -258,8 +256,8 @@ func rowOfSearch(row search.Row, options []string) commitView {
 		add("Export the deleted object", "export", "--path", object, "--at", before, "-o", file)
 	case object != "":
 		add("Export the object as it was before", "export", "--path", object, "--at", before, "-o", file)
-	case r.Action != search.Changes:
-		add("Export what it has deleted", "export", "--removed-in", v.TID, "-o", "deleted-"+v.TID+".zexp")
+	case r.Action != search.Changes: // it may have deleted several objects, and an export has one
+		add("List the deleted items, with their commands", "ls", "--deleted", "--since", before, "--at", v.TID)
 	}
 	add("Recover the database as it was before", "recover", "--at", before, "-o", "before-"+v.TID+".fs")
 	return v

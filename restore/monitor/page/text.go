@@ -29,6 +29,19 @@ func clip(s string) string {
 // line is clip for a text of several lines, which may have the URL of a request.
 func line(s string) string { return clip(plain.WithoutPassword(strings.Join(strings.Fields(s), " "))) }
 
+// message is clip for a message of zodbrepl, whose times it shows in the zone of the page.
+func message(s string) string { return clip(fault.ReplaceTimes(s, dated)) }
+
+func messages(all []string) (shown []string) {
+	for _, s := range all {
+		shown = append(shown, message(s))
+	}
+	return shown
+}
+
+// errorText is message for an error, which may have several lines and a URL.
+func errorText(err error) string { return line(fault.ReplaceTimes(err.Error(), dated)) }
+
 // zone returns the zone of all times on the page: the one in which --at and the search read a time without a zone.
 func zone() *time.Location { return timezone.SiteOr(time.UTC) }
 
@@ -38,8 +51,8 @@ type Moment struct {
 	Now time.Time
 }
 
-// Exact returns the time as messages have it.
-func (m Moment) Exact() string { return fault.Time(m.Truncate(time.Second)) }
+// Exact returns the time with its date, its seconds and its zone.
+func (m Moment) Exact() string { return dated(m.Time) }
 
 // String returns as much of the time as is needed to understand it.
 func (m Moment) String() string {
