@@ -156,6 +156,11 @@ func (s *shipment) successor(ctx context.Context, d history.Verdict, own history
 // must be empty; then its blobs travel while its log is begun, and with All it gets the chains of repozo.
 func (s *shipment) prepare(ctx context.Context) error {
 	isNew := len(s.there.Epochs) == 0
+	if isNew && !s.hadBackups && !s.isBegunAnew && s.RefusePlain != nil && KeyOf(s.where) == "" {
+		if err := s.RefusePlain(s.where); err != nil {
+			return err
+		}
+	}
 	if isNew {
 		if err := s.checkEmpty(ctx); err != nil {
 			return err
@@ -173,9 +178,6 @@ func (s *shipment) prepare(ctx context.Context) error {
 	if name := s.target.String(); s.hint.Exclusive != name {
 		if err := backend.ProveExclusive(ctx, s.target); err != nil {
 			return err
-		}
-		if s.BeforePlain != nil && s.hint.Exclusive == "" && KeyOf(s.where) == "" {
-			s.BeforePlain(s.where, s.Log)
 		}
 		s.hint.Exclusive = name
 	}

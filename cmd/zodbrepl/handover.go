@@ -148,7 +148,7 @@ func runHandover(ctx context.Context, o *handoverOptions, out *ui.Console) (any,
 		h.Ship = func(ctx context.Context) error {
 			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: backend.Dir(repo),
 				Targets: last.Targets, Connect: to, Blobs: blobs.Directory, Log: log,
-				Patches: o.patches, BeforePlain: o.WarnOfPlainText(where)})
+				Patches: o.patches, RefusePlain: o.RefusePlainText(where)})
 			return app.Keeping(err, "nothing was handed over; the repository is unchanged")
 		}
 	}

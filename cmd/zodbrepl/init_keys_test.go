@@ -16,16 +16,14 @@ func (s *offsite) replaceFirst(file, old, with string) {
 	require.NoError(s.t, os.WriteFile(file, []byte(strings.Replace(string(s.read(file)), old, with, 1)), 0o600))
 }
 
-func TestInitRunsAgainAfterItsAdviceToEncrypt(t *testing.T) {
+func TestInitRunsAgainWithoutTheKeyInTheURL(t *testing.T) {
 	s, _ := withBucket(t)
 	s.writeZEOConf()
 	const line = "init zeo.conf -r repo -o i.yaml --target "
-	url := printedMatch(t, s.run(0, line+"BUCKET"), `not be encrypted.*"(s3://.*)"`)
-	url = strings.Replace(url, "/etc/zodbrepl", site.Absolute("keys"), 1)
-	s.replaceFirst("i.yaml", s.words["BUCKET"], url)
+	url := site.Parse(s.words["BUCKET"]).WithKeyFirst(site.Absolute("keys/writer.key"))
+	s.run(0, line+url)
 	for _, target := range []string{"BUCKET", url} {
 		out := s.run(0, line+target)
-		require.NotContains(t, out, "not be encrypted")
 		require.Regexp(t, ` init .* --target 's3://\S*keys/recovery.key`, out)
 	}
 	s.run(2, line+"BUCKET&key=none")
@@ -63,7 +61,7 @@ func TestInitWritesTheKeyOfTheEnvironment(t *testing.T) {
 	s, _ := withBucket(t)
 	s.writeZEOConf()
 	t.Setenv("ZODBREPL_KEY", "keys/writer.key")
-	require.NotContains(t, s.run(0, "init zeo.conf -r repo -o i.yaml --target BUCKET"), "not be encrypted")
+	s.run(0, "init zeo.conf -r repo -o i.yaml --target BUCKET")
 	require.NoError(t, os.Unsetenv("ZODBREPL_KEY"))
 	s.run(0, "backup --config i.yaml")
 	s.requireRecovered("-r BUCKET --key keys/recovery.key")
@@ -75,7 +73,7 @@ func TestMistakesWithAKeyGetTheirOwnNextStep(t *testing.T) {
 		line, want string
 	}{
 		"standby": {0, "init zeo.conf -r repo -o i --target BUCKET&key=keys/writer.key", ` init .*/recovery.key`},
-		"stray":   {1, "init zeo.conf -r repo -o i --target STRAY", `not be encrypted: key= is part of`},
+		"stray":   {2, "init zeo.conf -r repo -o i --target STRAY", `plain text: key= is part of`},
 		"dash":    {2, "list -r TARGET --key -", "/dev/stdin"},
 		"unknown": {2, "list -r BUCKET&kye=k", "correct the option"},
 		"empty":   {2, "list -r BUCKET&lock=", "correct the option"},

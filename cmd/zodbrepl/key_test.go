@@ -86,7 +86,7 @@ func TestKeySettingIsForEveryTargetAndNotForTheOwnRepository(t *testing.T) {
 	s.run(0, "drill -r WRITE --key keys/recovery.key --scratch out")
 	s.run(0, "check --max-drill-age 30d")
 
-	// Paths turn the configuration off, but not its key.
+	// A target that is not configured gets the configured key.
 	for _, line := range []string{"ship -r repo --target NEW", "backup A -r repo --target NEW", "ship --target NEW"} {
 		s.words["NEW"] = t.TempDir()
 		s.run(0, line)

@@ -17,6 +17,8 @@ import (
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding/triage"
+	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
@@ -81,6 +83,9 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 		if err == nil && to.MayBegin {
 			err = encrypted.RefuseStray(ctx, place, a.String())
 		}
+		if err == nil && to.MayBegin && a.Key == "" {
+			err = ifUnused(ctx, place, o.RefusePlainText(a)(a.String()))
+		}
 		return place, a.Local(), err
 	}
 	var takeOver atomic.Bool
@@ -131,4 +136,16 @@ func configFindings(ctx context.Context, c *app.Common) (found []monitor.Finding
 		}
 	}
 	return found
+}
+
+// ifUnused returns a refusal, which may be nil, only for a target that has no log.
+func ifUnused(ctx context.Context, target backend.Place, refusal error) error {
+	if refusal == nil {
+		return nil
+	}
+	log := repository.ReadLog(target).Sight(ctx, history.Line{}, history.Hint{})
+	if log.Err != nil || len(log.Epochs) > 0 { // the preflight reports the error
+		return nil
+	}
+	return refusal
 }

@@ -19,7 +19,7 @@ import (
 
 // openCopies opens the copies of the database besides the followed one.
 func (o *promoteOptions) openCopies(ctx context.Context, from site.Address, log *slog.Logger) site.Copies {
-	return o.DB.OfData().Fallbacks(ctx, app.ShortPatience).Besides(from).Open(o.BriefOpener(ctx, nil, log))
+	return o.DB.Fallbacks(ctx, app.ShortPatience).Besides(from).Open(o.BriefOpener(ctx, nil, log))
 }
 
 // promotionCopies converts the copies for package standby, and adds one if the targets are not known.
@@ -27,7 +27,7 @@ func (o *promoteOptions) promotionCopies(ctx context.Context, copies site.Copies
 	for _, c := range copies {
 		all = append(all, standby.Copy{Name: c.Name, Place: c.Place, Err: c.Err, IsOwn: c.Kind == site.Own})
 	}
-	if _, err := o.DB.OfData().Copies(ctx, site.Target); err != nil {
+	if _, err := o.DB.Copies(ctx, site.Target); err != nil {
 		all = append(all, standby.Copy{Name: "a configured target", Err: err})
 	}
 	return all

@@ -166,28 +166,3 @@ func TestTheStepAfterARejoinSelectsTheDatabase(t *testing.T) {
 		said(t, 0, step+" --once")
 	}
 }
-
-func TestAChangeOfRoleByPathsWarnsOfTheConfiguredHooksThatItSkips(t *testing.T) {
-	promotedPair(t, "b/repo")
-	require.NoError(t, os.Symlink("b", "link"))
-	require.NoError(t, os.WriteFile("z.yaml", []byte("storages:\n  main: {data: link/Data.fs, from: b/repo, "+
-		"before-promote: touch fenced, before-rejoin: 'true', before-handover: 'true'}\n"), 0o644))
-	for _, c := range []struct {
-		code       int
-		line, hook string
-	}{
-		{0, "rejoin --data b/Data.fs --from b/repo", "before-rejoin"},
-		{3, "handover --data b/Data.fs -r b/repo", "before-handover"},
-	} {
-		require.Contains(t, said(t, c.code, c.line), c.hook)
-		require.NotContains(t, said(t, c.code, c.line+" --before true"), c.hook)
-	}
-	require.NotContains(t, said(t, 0, "promote --data a/Data.fs"), "before-promote", "that is another Data.fs")
-	warning := said(t, 0, "promote --data b/Data.fs")
-	require.Contains(t, warning, "before-promote")
-	require.NoFileExists(t, "fenced")
-	step := regexp.MustCompile(`zodbrepl (promote --storage \w+)`).FindStringSubmatch(warning)
-	require.NotNil(t, step, warning)
-	require.NotContains(t, said(t, 0, step[1]), "before-promote")
-	require.FileExists(t, "fenced")
-}

@@ -143,7 +143,7 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 		o.targets = site.Texts(o.DB.Targets)
 	}
 	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
-		Findings: true, Patches: o.patches, BeforePlain: o.WarnOfPlainText(o.DB.Targets...),
+		Findings: true, Patches: o.patches, RefusePlain: o.RefusePlainText(o.DB.Targets...),
 		Configured: slices.ContainsFunc(o.DB.Targets, site.Settings{Targets: o.DB.Configured.Targets}.Has)}
 	older := olderChains{o, out, repo, to}
 	shipment.SkipsOlder = older.areSkipped

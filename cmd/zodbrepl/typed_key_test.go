@@ -14,8 +14,8 @@ import (
 func TestADrillUsesItsKeyOrFails(t *testing.T) {
 	s := newOffsite(t, "encrypted directory")
 	s.run(0, "keygen -o other")
-	s.configure("scratch: out\nkey: " + site.Absolute("keys/writer.key") + "\ntargets: ['TARGET']")
 	s.run(0, "backup A -r repo")
+	s.configure("scratch: out\nkey: " + site.Absolute("keys/writer.key") + "\ntargets: ['TARGET']")
 	require.Contains(t, s.run(1, "drill --key other/recovery.key"), "no backup on which to try the key")
 	s.run(0, "backup")
 	require.Contains(t, s.run(0, "drill -v"), "read from "+site.Absolute("repo")+", which is not encrypted")

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"os"
 	"regexp"
 	"strconv"
@@ -14,7 +13,7 @@ import (
 	"zodbrepl/internal/testing/s3test"
 )
 
-const plainWarning = "the backups in this target are not encrypted"
+const plainRefusal = "would get the database in plain text"
 
 // withBucket returns a site whose TARGET is a directory, and whose BUCKET is unused.
 func withBucket(t *testing.T) (*offsite, *s3test.Memory) {
@@ -23,16 +22,22 @@ func withBucket(t *testing.T) (*offsite, *s3test.Memory) {
 	return s, store
 }
 
-func TestPlainShipmentToABucketWarnsOnceUnlessItWasChosen(t *testing.T) {
+func requireEmptyBucket(t *testing.T, store *s3test.Memory) {
+	t.Helper()
+	store.With(func(c *s3test.Contents) { require.Empty(t, c.Objects) })
+}
+
+func TestABucketGetsItsFirstPlainTextOnlyByChoice(t *testing.T) {
 	for i, c := range []struct {
 		before, settings, line string
-		warnings               int
+		code                   int
 	}{
-		{"", "", "ship -r repo --target BUCKET", 1},
-		{"", "", "backup A -r repo --target BUCKET --json", 1},
-		{"ship --begin -r repo --target BUCKET", "", "ship -r repo --target BUCKET", 1},
-		{"ship -r repo --target TARGET", "", "ship -r TARGET --target BUCKET", 1},
-		{"", "targets: ['BUCKET', 'file://TARGET?key=none']", "backup", 1},
+		{"", "", "ship -r repo --target BUCKET", 2},
+		{"", "", "ship -r repo --target BUCKET --all", 2},
+		{"", "", "backup A -r repo --target BUCKET", 2},
+		{"", "", "check --preflight A -r repo --target BUCKET", 2},
+		{"ship -r repo --target TARGET", "", "ship -r TARGET --target BUCKET", 2},
+		{"", "targets: ['BUCKET', 'file://TARGET?key=none']", "backup", 2},
 		{"", "", "ship -r repo --target TARGET", 0},
 		{"", "", "ship -r repo --target BUCKET&key=none", 0},
 		{"", "", "ship -r repo --target BUCKET --key none", 0},
@@ -42,51 +47,54 @@ func TestPlainShipmentToABucketWarnsOnceUnlessItWasChosen(t *testing.T) {
 		{"", "targets: ['BUCKET&key=none']", "ship -r repo --target BUCKET", 0},
 	} {
 		t.Run(strconv.Itoa(i), func(t *testing.T) {
-			s, _ := withBucket(t)
+			s, store := withBucket(t)
 			if s.run(0, "backup A -r repo"); c.settings != "" {
 				s.configure(c.settings)
 			}
 			if c.before != "" {
 				s.run(0, c.before)
 			}
-			require.Equal(t, c.warnings, strings.Count(s.run(0, c.line), plainWarning), c)
-			s.upload(2, "second")
-			s.run(0, "backup A -r repo")
-			require.NotContains(t, s.run(0, c.line), plainWarning, c)
+			for range 2 {
+				if out := s.run(c.code, c.line); c.code != 0 {
+					require.Contains(t, out, plainRefusal, c)
+					requireEmptyBucket(t, store)
+				}
+			}
 		})
 	}
 }
 
-func TestPlainShipmentOfALiveBackupOrAHandoverWarns(t *testing.T) {
+func TestARefusedBucketStopsNoOtherCopyAndCheckSaysWhatToChange(t *testing.T) {
 	s, store := withBucket(t)
-	live := s.start("backup --live A -r repo --target BUCKET")
-	until(t, "a full backup in the bucket", func() (has bool) {
-		store.With(func(c *s3test.Contents) {
-			for name := range c.Objects {
-				has = has || strings.HasSuffix(name, ".fsz")
-			}
-		})
-		return has
-	})
-	s.stop(live)
-	require.Contains(t, live.stderr.String(), plainWarning)
+	s.configure("targets: ['BUCKET', 'TARGET']")
+	s.run(2, "backup")
+	s.requireRecovered("-r TARGET")
+	require.Regexp(t, plainRefusal+"(?s).*key=none", s.run(2, "check"))
 
-	s.run(0, "ship -r repo --target TARGET")
-	s.words["OTHER"] = store.URL("other")
-	s.run(0, "ship -r TARGET --target OTHER --key none")
-	s.start("watch B --from OTHER --accept-handover --interval 20ms --node-name b")
-	s.run(0, "wait --from OTHER -f a/Data.fs")
-	s.upload(2, "second")
-	require.Contains(t, s.run(0, "handover A -r repo --to OTHER"), plainWarning)
+	live := s.start("backup --live")
+	until(t, "the refusal", func() bool { return strings.Contains(live.stderr.String(), plainRefusal) })
+	s.stop(live)
+	requireEmptyBucket(t, store)
 }
 
-func TestPlainShipmentToAnyTargetWarnsOfAVariableThatGivesNoKey(t *testing.T) {
+func TestAPlainBucketWithBackupsGoesOnWithoutTheChoice(t *testing.T) {
+	s, _ := withBucket(t)
+	s.run(0, "backup A -r repo --target BUCKET --key none")
+	require.NoError(t, os.RemoveAll("repo/hints"))
+	t.Setenv("ZODBREPL_KEY", "")
+	s.upload(2, "second")
+	require.Empty(t, s.run(0, "backup A -r repo --target BUCKET"))
+	s.requireRecovered("-r BUCKET")
+}
+
+func TestANewTargetIsRefusedForAVariableThatGivesNoKey(t *testing.T) {
 	for name, value := range map[string]string{"ZODBREPL_KEY": "", "ZODBREPL_KEY_FILE": "",
 		"ZODBREPL_KEYFILE": "keys/writer.key", "ZODBREPL_KYE": "keys/writer.key"} {
 		t.Run(name, func(t *testing.T) {
 			s := newOffsite(t, "directory")
 			t.Setenv(name, value)
-			require.Regexp(t, plainWarning+".*variable "+name+" is", s.run(0, "backup A -r repo --target TARGET"))
+			require.Regexp(t, plainRefusal+".*variable "+name+" is", s.run(2, "backup A -r repo --target TARGET"))
+			require.Empty(t, s.stored("."))
 			require.Empty(t, s.run(0, "ship -r repo --target out --key none"))
 		})
 	}
@@ -103,9 +111,9 @@ func TestPlainPrefixWithAKeyInItsNameIsRefusedOnlyIfItIsNew(t *testing.T) {
 		}
 	}
 	require.Contains(t, s.run(2, "check --preflight A -r repo --target STRAY"), "key= is part of")
-	store.With(func(c *s3test.Contents) { require.Empty(t, c.Objects) })
+	requireEmptyBucket(t, store)
 
-	s.run(0, "ship -r repo --target BUCKET")
+	s.run(0, "ship -r repo --target BUCKET --key none")
 	store.With(func(c *s3test.Contents) {
 		for name, object := range c.Objects {
 			c.Objects[strings.Replace(name, "site/", "site;key=k/", 1)] = object
@@ -126,7 +134,8 @@ func TestPlainDirectoryWithAKeyInItsNameIsNotCreatedOnAdvice(t *testing.T) {
 			s.run(0, "backup A -r repo")
 		}
 		require.NoError(t, os.Mkdir(s.dir+"/site;key=k", 0o750))
-		require.Regexp(t, plainWarning+".*key= is part of", s.run(0, line))
+		require.Regexp(t, plainRefusal+".*key= is part of", s.run(2, line))
+		s.run(0, line+" --key none")
 	}, "directory", "sftp")
 }
 
@@ -164,16 +173,13 @@ func TestPlainTargetsKeepWorkingWithTheFormsOfInit(t *testing.T) {
 	s.writeZEOConf()
 	const line = "init zeo.conf -r repo --target TARGET --target BUCKET&patience=1m -o "
 	out := s.run(0, line+"none.yaml --key none")
-	require.NotContains(t, out, "not be encrypted")
 	require.Regexp(t, ` init .* --target 's3://\S*' --key none`, out)
 
-	url := printedMatch(t, s.run(0, line+"plain.yaml"), `not be encrypted.*"(s3://memory/site\?key=/.*)"`)
-	s.configure("targets: ['TARGET', '" + strings.Replace(url, "/etc/zodbrepl", site.Absolute("keys"), 1) + "']")
-	require.Empty(t, s.run(0, "backup"))
-	s.requireRecovered("-r BUCKET --key keys/recovery.key")
+	require.Regexp(t, plainRefusal+"(?s).*--encrypt.*--key none", s.run(2, line+"plain.yaml"))
+	require.NoFileExists(t, "plain.yaml")
 
-	url = printedMatch(t, s.run(1, line+"all.yaml --key keys/writer.key"), `("file://[^"]*\?key=none")`)
+	url := printedMatch(t, s.run(1, line+"all.yaml --key keys/writer.key"), `("file://[^"]*\?key=none")`)
 	edited := strings.Replace(string(s.read("all.yaml")), s.dir, url, 1)
-	require.NoError(t, errors.Join(os.Remove("site.yaml"), os.WriteFile("all.yaml", []byte(edited), 0o600)))
+	require.NoError(t, os.WriteFile("all.yaml", []byte(edited), 0o600))
 	require.Empty(t, s.run(0, "ship --config all.yaml"))
 }

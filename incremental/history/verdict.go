@@ -178,8 +178,8 @@ var sentences = map[Rule]sentence{
 		next: advise("compare the two, and decide which host stays the master: %s\n"+
 			"then, on the host that you give up, stop ZEO and run, with its usual options and a target of the other "+
 			"host as --from: zodbrepl rejoin --yield-promotion\n"+
-			"if this host stays the master, before that rejoin back up here without targets (give -f, --blobs and "+
-			"-r), and replace the other history in the targets, which keep it in quarantine: %s",
+			"if this host stays the master, before that rejoin back up here without targets (with "+
+			"ZODBREPL_TARGETS='[]'), and replace the other history in the targets, which keep it in quarantine: %s",
 			fault.Run("diff", "{place}", "DATA.FS"),
 			fault.Run("ship", "--anew"))},
 	WentBack: {kind: fault.Diverged,

@@ -113,7 +113,7 @@ class Rows:
         self.store.clear()
 
     def ship(self, url: str) -> list[str]:
-        return [self.tools.zodbrepl, "ship", "-r", self.repository, "--target", url]
+        return [self.tools.zodbrepl, "ship", "-r", self.repository, "--target", url, "--key", "none"]
 
     def recover(self, source: str) -> list[str]:
         with_blobs = ["--blobs", f"{self.out}/blobs"] if os.path.exists(self.blobs) else []
@@ -211,7 +211,7 @@ class Rows:
         try:
             site.commit(live.SOME, 0.1)
             self.run(self.tools.zodbrepl, "backup", "-f", site.data, "-r", self.repository, "--target",
-                     self.store.url(delay))
+                     self.store.url(delay), "--key", "none")
             site.backup(self.store.url(delay))
             arrivals = Segments(self.store.objects, last_in_segment)
             commits, _ = site.commit(live.MANY, seconds)

@@ -78,7 +78,7 @@ func (w *world) sharedWith(keyFile string) string {
 	case w.encrypted:
 		return w.bucket.URL(prefix, key)
 	}
-	return w.bucket.URL(prefix)
+	return w.bucket.URL(prefix, "key=none")
 }
 
 // verify verifies "repo", or the target that "shared" stands for.

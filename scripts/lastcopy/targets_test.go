@@ -29,7 +29,7 @@ var targets = map[string]func(t *testing.T, s *site) (url, env string){
 	},
 	"bucket": func(t *testing.T, _ *site) (string, string) {
 		server := s3test.Start(t)
-		return server.URL("site"), strings.Join(server.Env(), " ")
+		return server.URL("site", "key=none"), strings.Join(server.Env(), " ")
 	},
 	"encrypted": func(t *testing.T, s *site) (string, string) {
 		return transport.WithKey(t.TempDir(), s.path("keys/recovery.key")), ""

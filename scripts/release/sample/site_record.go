@@ -27,7 +27,7 @@ func (o offSite) makeSiteRecord(s *site) {
 	}
 	for range 3 {
 		s.commit("bms1", "retained", small)
-		s.run("bms1", "backup --full"+configureHost(s, "bms1", o.url(s, writerKey), "keep-last: 10\n"))
+		s.run("bms1", "backup --full"+configureHost(s, "bms1", o.newTarget(s), "keep-last: 10\n"))
 	}
 	s.watch("bms2", o.url(s, readerKey))
 	require.FileExists(s.t, s.path(siteRecord))

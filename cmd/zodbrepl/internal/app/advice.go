@@ -137,8 +137,7 @@ func (a Advisor) Complete(suggested fault.Command) fault.Command {
 	if c.Name == "rejoin" && s.From.Name == "" && len(s.Targets) == 1 && s.Targets[0].Local() != "" {
 		s.From = s.Targets[0] // the only directory that the hosts share
 	}
-	// Without --storage, a path turns the configuration off, with its blobs and its fencing hook. A backup with
-	// paths is meant to: it must not ship to the configured targets.
+	// A backup into another repository gets no --storage: it must not ship to the configured targets.
 	isOwn := s.Data != "" && (data != "" || replacesData || c.Use.Has(site.Follows)) && !c.Use.Has(site.Ships)
 	isSelected := a.storage != "" && d.takes("storage") && (!hasPath || isOwn)
 	if d.has("in-place") && !isSelected { // it works only on a configured database

@@ -143,12 +143,13 @@ type Common struct {
 	IsDataTyped, IsRepositoryTyped, areTargetsTyped, IsKeyTyped bool
 	TypedKeeps                                                  []string // see GivenKeeps
 
-	moment        *sharedMoment // nil: --at is for this database alone
-	ExactAt       string        // --at as a suggested command repeats it; "": as it was given
-	advisedName   string        // the node name, if a suggested command would not find it in the environment
-	unconfigured  string        // see noDatabase; "": the run has not looked for a database in such a file
-	unset         error         // about the setting without which the only database of the file was not selected
-	HasOneAttempt bool          // the run would not fail at a damaged file, or could not take its output back
+	moment         *sharedMoment // nil: --at is for this database alone
+	ExactAt        string        // --at as a suggested command repeats it; "": as it was given
+	advisedName    string        // the node name, if a suggested command would not find it in the environment
+	unconfigured   string        // see noDatabase; "": the run has not looked for a database in such a file
+	unset          error         // about the setting without which the only database of the file was not selected
+	UnknownTargets error         // the configuration, which may have targets for the given paths, is not valid
+	HasOneAttempt  bool          // the run would not fail at a damaged file, or could not take its output back
 }
 
 func (c *Common) Flags() []cli.Flag { return nil }

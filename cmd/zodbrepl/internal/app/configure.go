@@ -107,9 +107,9 @@ func (c *ConfigFile) storage(name string) (config.Storage, error) {
 	return c.file.Storages[i], nil
 }
 
-// Configure sets the options that are not on the command line, from the environment, then from the configuration. That
-// is read if a database is named, or if the command line does not say where to work. If it has several databases, and
-// the command is for all of them, Configure returns them instead.
+// Configure sets the options that are not on the command line, from the environment, then from the configuration. A
+// database is selected by its name or by a path. If there is neither, the configuration has several databases, and the
+// command is for all of them, Configure returns them instead.
 func (v *Values) Configure() (several []config.Storage, err error) {
 	if !v.command.IsConfigurable() {
 		return nil, nil
@@ -119,7 +119,7 @@ func (v *Values) Configure() (several []config.Storage, err error) {
 	}
 	o := v.options.Shared()
 	if o.Storage == "" && v.saysWhere() {
-		return nil, v.setWithoutFile()
+		return nil, v.selectByPath()
 	}
 	file := &ConfigFile{Path: cmp.Or(o.ConfigPath, DefaultConfig)}
 	selected, err := v.selectFrom(file)

@@ -30,7 +30,7 @@ func checkKeyPath(value string) error {
 	return nil
 }
 
-// AnyFile returns the configuration, also if paths on the command line have turned it off.
+// AnyFile returns the configuration, also if no database of it is selected.
 func (c *Common) AnyFile() *ConfigFile {
 	return cmp.Or(c.File, &ConfigFile{Path: cmp.Or(c.ConfigPath, os.Getenv("ZODBREPL_CONFIG"), DefaultConfig)})
 }

@@ -65,7 +65,6 @@ func (o *hookOptions) hookFlags(is Trait) []cli.Flag {
 func WithHooks(ctx context.Context, o Options, out *ui.Console, work func() (any, error)) error {
 	c, hooks := o.Shared(), out.Notifier.Hooks
 	finish := out.Notifier.Begin(ctx)
-	warnOfSkippedHooks(o, out)
 	var result any
 	err := hooks.Before(ctx, c.Command, c.Before)
 	if err == nil {

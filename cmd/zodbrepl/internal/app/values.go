@@ -20,6 +20,8 @@ type Values struct {
 	options Options
 	flags   []cli.Flag
 	set     *flag.FlagSet
+
+	isWithoutData bool // the setting data is not to be taken
 }
 
 // NewValues returns the defaults of a command, with the given options.
@@ -89,6 +91,11 @@ func (v *Values) isOff(name string) bool { return v.Text(name) == "false" }
 // setFrom sets the options that are not set yet from a database of the configuration, or only the named settings.
 func (v *Values) setFrom(file *ConfigFile, storage config.Storage, only ...string) error {
 	v.options.Shared().File = file
+	return v.setSome(file, storage, only...)
+}
+
+// setSome is setFrom for a run for which the database is not selected.
+func (v *Values) setSome(file *ConfigFile, storage config.Storage, only ...string) error {
 	for _, s := range Settings {
 		value, ok := storage.Settings[s.Name]
 		if !ok || v.command.OptionOf(s.Name) == "" || len(only) > 0 && !slices.Contains(only, s.Name) {
@@ -125,7 +132,7 @@ func (v *Values) isMoot(option string) bool {
 	case "http", "zeo":
 		return v.IsOn("once")
 	case "data":
-		return v.isRepairOfRepository()
+		return v.isWithoutData || v.isRepairOfRepository()
 	case "blobs", "blob-link":
 		return v.IsOn("no-blobs") || v.isRepairOfRepository()
 	case "no-blobs":

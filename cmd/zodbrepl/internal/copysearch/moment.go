@@ -207,7 +207,7 @@ func (s *search) best(ctx context.Context, own catalog.Candidate, at catalog.Mom
 			s.notes = append(s.notes, fmt.Sprintf(ends, c, c.Upto, ui.TIDTimeText(c.Upto)))
 			next := fault.Stepf("for the newest recovery point of that copy, give -r %s --at %s",
 				fault.Quote(c.Argument()), c.Upto)
-			if s.Storage != "" { // -r alone turns the configuration off
+			if s.Storage != "" { // a target does not select its database
 				next = fault.Stepf("%s --storage %s", next, s.Storage)
 			}
 			s.steps = append(s.steps, next)

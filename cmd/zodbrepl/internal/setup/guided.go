@@ -26,7 +26,6 @@ func (s *setup) runGuided(ctx context.Context) error {
 		return err
 	}
 
-	s.adviseOnKeys(false)
 	s.roles.adviseOnOtherSite(ctx)
 	if !s.JSON {
 		s.printSetup(s.out.ResultWriter())
@@ -66,6 +65,9 @@ func (s *setup) planGuided(ctx context.Context) (change configChange, err error)
 	}
 	if !s.isConfigured {
 		if change, err = s.planConfig(ctx); err != nil {
+			return change, err
+		}
+		if err := refusePlainText(ctx, s); err != nil {
 			return change, err
 		}
 	}

@@ -222,6 +222,9 @@ func (s *setup) runPlain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := refusePlainText(ctx, s); err != nil {
+		return err
+	}
 
 	if err := s.makeDirectories(ctx); err != nil {
 		return err
@@ -236,7 +239,9 @@ func (s *setup) runPlain(ctx context.Context) error {
 		return err
 	}
 
-	s.adviseOnKeys(s.Level > triage.Warning)
+	if s.Level > triage.Warning {
+		s.adviseOnKeys()
+	}
 	s.roles.adviseOnOtherSite(ctx)
 	s.addSteps(Systemd.Has("zodbrepl-live@.service"))
 	if err := s.out.Report(s.Result, s.print); err != nil {

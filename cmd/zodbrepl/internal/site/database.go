@@ -76,7 +76,7 @@ type Selection struct {
 	Options Settings // of the command, from the command line, the environment and the selected database
 	// IsKeyTyped: the key is from the command line, and replaces the key in a URL. Targets from there keep theirs.
 	IsKeyTyped, AreTargetsTyped bool
-	// Selected is the database of the file; nil: there is no file, or the command line has turned it off.
+	// Selected is the database of the file; nil: there is no file, or the command line selects none of it.
 	Selected *Settings
 }
 
@@ -181,9 +181,9 @@ func (d Database) resolveAgain(use Use, options Settings) (Database, error) {
 	return d.Site.Resolve(Selection{Use: use, Options: options, IsKeyTyped: d.of.IsKeyTyped, Selected: d.of.Selected})
 }
 
-// Owner returns the database with the configuration turned on again, if paths on the command line have turned it off:
-// its Configured is the database that has the command's repository and any targets, or else empty. A repair, a prune
-// and an audit need every copy.
+// Owner returns the database with a selected one, if the command line selects none: its Configured is then the
+// database that has the command's repository and any targets, or else empty. A repair, a prune and an audit need every
+// copy.
 func (d Database) Owner() Database {
 	if d.of.Selected != nil {
 		return d
@@ -200,20 +200,6 @@ func (d Database) Owner() Database {
 	owner.Site.Environment.Targets = nil
 	owner.Site.TargetsError = nil
 	return owner
-}
-
-// OfData returns the database with the configuration turned on again, if paths on the command line have turned it off:
-// its Configured is the database that has the command's Data.fs. A promotion needs every copy.
-func (d Database) OfData() Database {
-	if d.of.Selected != nil {
-		return d
-	}
-	all, _ := d.Site.Databases() // a command with paths needs no configuration
-	if i := slices.IndexFunc(all, func(s Settings) bool { return IsSamePath(s.Data, d.Data) }); i >= 0 {
-		d.Configured, d.of.Selected = all[i], &all[i]
-		d.Key = cmp.Or(d.Key, all[i].Key)
-	}
-	return d
 }
 
 // State returns the role and position of a Data.fs. It is the zero State if data is "", or has no state file.

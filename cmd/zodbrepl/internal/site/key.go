@@ -151,10 +151,7 @@ func (d Database) AsTargets(targets ...Address) ([]Address, error) {
 			targets[i] = a.WithKey(d.Key)
 			continue
 		}
-		s, err := d.shippedTo(a)
-		if err != nil {
-			return nil, err
-		}
+		s := d.shippedTo(a)
 		key := cmp.Or(d.keyFor(s, a), s.Key)
 		if d.of.AreTargetsTyped && key == "" && s.hasKeyInURL() && !s.names(a) {
 			return nil, unknownKey(errors.New("the database has keys only in the URLs of other targets"))
@@ -177,27 +174,32 @@ func (d Database) IsPlainByChoice(target Address) bool {
 	})
 }
 
-// shippedTo returns the database whose backups the command ships to a target. Paths on the command line turn the
-// configuration off, but not its encryption: what was once sent in plain text cannot be taken back.
-func (d Database) shippedTo(target Address) (found Settings, err error) {
+// shippedTo returns the database whose backups the command ships to a target. Its encryption applies also if it is not
+// selected: what was once sent in plain text cannot be taken back.
+func (d Database) shippedTo(target Address) (found Settings) {
 	if d.of.Selected != nil {
-		return d.Configured, nil
+		return d.Configured
 	}
-	all, err := d.Site.Databases()
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && d.Key == "" {
-		return found, unknownKey(err)
-	}
+	all, _ := d.Site.Databases() // see RefuseUnknownKeys
 	isRepository := func(a Address) bool { return isSameDirectory(a.Dir, d.Repository.Dir) }
 	for _, s := range all {
 		switch {
 		case !s.hasKey():
 		case s.names(target):
-			return s, nil
+			return s
 		case IsSamePath(s.Data, d.Data) || slices.ContainsFunc(s.Addresses(), isRepository):
 			found = s
 		}
 	}
-	return found, nil
+	return found
+}
+
+// RefuseUnknownKeys returns an error if there is a configuration that cannot be read. It may have a key.
+func (s Site) RefuseUnknownKeys() error {
+	if _, err := s.Databases(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return unknownKey(err)
+	}
+	return nil
 }
 
 func unknownKey(why error) error {

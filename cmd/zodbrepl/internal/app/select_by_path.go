@@ -1,0 +1,112 @@
+package app
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"slices"
+
+	"zodbrepl/cmd/zodbrepl/internal/config"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/internal/fault"
+)
+
+// paths returns the paths that the command line and the environment give. The Data.fs of a recovery is its output.
+func (v *Values) paths() site.Settings {
+	given := site.Settings{Data: v.Text("data"), Repository: site.Parse(v.Text("repository")),
+		Targets: site.ParseAll(v.targets())}
+	if v.command.OptionOf("from") != "" {
+		given.From = site.Parse(v.Text("from"))
+	}
+	if v.command.Is.Has(Recovers) {
+		given.Data = v.Text("output")
+	}
+	return given
+}
+
+// selectByPath takes the settings of the configured database that has the given paths, if there is one.
+func (v *Values) selectByPath() error {
+	o, given := v.options.Shared(), v.paths()
+	if v.command.Is.Has(Recovers) && given.Data == "" && !v.writesConfigured() { // its hooks would stop the site
+		return v.setWithoutFile()
+	}
+
+	file := o.AnyFile()
+	all, err := file.Read()
+	if err != nil {
+		return cmp.Or(v.withoutConfiguration(err), v.setWithoutFile())
+	}
+	owners := ownersOf(all.Storages, given)
+	switch {
+	case len(owners) > 1 && v.command.Is.Has(ChangesRole):
+		return ambiguous(file.Path, owners, "")
+	case len(owners) != 1:
+		return v.setWithoutFile()
+	case v.isApartFrom(site.Of(owners[0]), given):
+		return cmp.Or(v.borrowFrom(file, owners[0], given), v.setWithoutFile())
+	}
+	// A command for a repository does not become one for Data.fs, unless it needs that or reports on it.
+	isReport := v.command.Use.Has(site.Observes) && !v.command.Is.Has(Serves)
+	v.isWithoutData = !isReport && !slices.Contains(v.missingSettings(), "data")
+	return v.setStorage(file, owners[0])
+}
+
+// ownersOf returns the databases that the given paths select. If several have the Data.fs, the repository decides.
+func ownersOf(all []config.Storage, given site.Settings) (owners []config.Storage) {
+	for _, s := range all {
+		if site.Of(s).IsSelectedBy(given) {
+			owners = append(owners, s)
+		}
+	}
+	given.Data = ""
+	if len(owners) > 1 {
+		if closer := slices.DeleteFunc(slices.Clone(owners), func(s config.Storage) bool {
+			return !site.Of(s).IsSelectedBy(given)
+		}); len(closer) == 1 {
+			return closer
+		}
+	}
+	return owners
+}
+
+// isApartFrom reports whether the command works on copies, or by a policy, that are not those of the database. The
+// settings for its own copies could then prune a snapshot, or report it to the dead man's switch.
+func (v *Values) isApartFrom(db, given site.Settings) bool {
+	if len(v.options.Shared().TypedKeeps) > 0 {
+		return true
+	}
+	return v.command.Use.Has(site.Ships|site.Observes) && !db.HasCopies(given)
+}
+
+// borrowFrom takes only the settings that are about the Data.fs: its hooks and its blobs. Its keys apply in any case.
+// The log of its own repository also needs its node name.
+func (v *Values) borrowFrom(file *ConfigFile, db config.Storage, given site.Settings) error {
+	names := []string{"blobs", "no-blobs"}
+	for _, s := range hookSettings() {
+		names = append(names, s.Name)
+	}
+	if site.Of(db).HasCopies(site.Settings{Repository: given.Repository}) {
+		names = append(names, "repository", "node-name")
+		if slices.Contains(v.missingSettings(), "data") {
+			names = append(names, "data")
+		}
+	}
+	return v.setSome(file, db, names...)
+}
+
+// withoutConfiguration decides about a command with paths whose configuration cannot be read. A change of role is
+// refused, because a hook may have to fence the old master. A backup is stored, and then fails if the file is broken:
+// it may have targets. A user who may not read the file has no configuration.
+func (v *Values) withoutConfiguration(why error) error {
+	o := v.options.Shared()
+	switch {
+	case errors.Is(why, fs.ErrNotExist):
+	case v.command.Is.Has(ChangesRole) && !v.isSet("before"):
+		return fault.New(fault.Usage, "%s: it is not known whether the configuration has a hook for this Data.fs",
+			v.command.Name).Because(why).Remedy("correct the file, or run the command as a user who can read it\n" +
+			"to go on without it, give the hook with --before COMMAND, or --before true for none")
+	case v.command.Use.Has(site.Ships) && !v.isSet("target") && !errors.Is(why, fs.ErrPermission):
+		o.UnknownTargets = why
+	}
+	return nil
+}
