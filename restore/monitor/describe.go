@@ -27,7 +27,7 @@ func (s Status) Describe(c Copy, since string, now time.Time) string {
 		text = fmt.Sprintf("is missing %s, %s, %s", fault.Count(c.Missing, "transaction"), units.Bytes(c.Bytes), since)
 	case !c.Since.IsZero():
 		text = "is missing the newest full backup, " + since
-	case s.isDamaged(c):
+	case s.isDamaged(c), c.olderLoss != nil && !isDamageAccepted(s, c):
 		text = "is current, but damaged"
 	case c.reports != "":
 		text = "is current, but reports a problem"

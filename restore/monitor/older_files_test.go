@@ -52,7 +52,8 @@ func TestStatusAndThePageAgreeOnAMissingFileOfAnOlderChain(t *testing.T) {
 		require.NoError(t, os.Rename(p.Shipped.Path(file), aside))
 		require.Contains(t, monitor.ReadPast(t.Context(), "", p.Shipped, retention.Options{}, p.Clock).Problem, file)
 
-		_, ofMaster := checkMaster(t, p, 0)
+		master, ofMaster := checkMaster(t, p, 0)
+		require.Equal(t, "is current, but damaged", master.Describe(master.Copies[1], "", p.Clock))
 		standby := statusOf(t, p.Data, p.Shipped)
 		standby.LockedBy = 1 // as by a watch
 		ofStandby := standby.Check(monitor.Limits{Lag: time.Hour}, p.Clock)
