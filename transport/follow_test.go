@@ -345,24 +345,24 @@ func TestABackupIntoATargetIsRefused(t *testing.T) {
 	}
 }
 
-func TestShipSaysThatItLeavesOutWhatRepozoHasAdded(t *testing.T) {
+func TestShipFailsWhileItLeavesOutWhatRepozoHasAdded(t *testing.T) {
 	m, dir := newMaster(t), t.TempDir()
 	m.backup()
 	m.backup()
 	o := m.to(dir)
-	log, said := logged()
-	o.Log = log
+	o.Findings = true
 	_, err := Ship(t.Context(), o)
 	require.NoError(t, err)
-	require.NotContains(t, said.String(), "level=WARN")
 	repozo := m.twin()
 	added := repozo.backup(full).File
 	for _, name := range []string{added, repository.DatName(repository.StampOf(added))} {
 		require.NoError(t, os.Link(repozo.repo.Path(name), m.repo.Path(name)))
 	}
-	_, err = Ship(t.Context(), o)
-	require.NoError(t, err)
-	require.Regexp(t, "level=WARN.*is not shipped.*"+added, said.String())
+	for range 2 {
+		_, err = Ship(t.Context(), o)
+		require.ErrorIs(t, err, fault.Gap)
+		require.ErrorContains(t, err, added)
+	}
 }
 
 // The repository has no entry left to compare, and a pack has passed the last transaction of the target.

@@ -15,12 +15,12 @@ import (
 	"zodbrepl/internal/fault"
 )
 
-// warnOfUnlogged warns if the newest recovery point of a master's repository has no entry, so that no target gets it.
+// findUnlogged returns an error if the newest recovery point of a master's repository has no entry: no target gets it.
 // It lists the repository only if its directory has changed since the last backup, and since the last successful
 // shipment, at whose end done records that: a shipment may add a lock file.
-func warnOfUnlogged(ctx context.Context, o ShipOptions) (done func()) {
-	if o.AfterBackup || !hasBackedUp(ctx, o.Repository) {
-		return func() {}
+func findUnlogged(ctx context.Context, o ShipOptions) (done func(), left error) {
+	if !o.Findings || !hasBackedUp(ctx, o.Repository) {
+		return func() {}, nil
 	}
 	// isNew records the time of the directory in a hint, and reports whether that had another.
 	isNew := func(h *hints.Hint) bool {
@@ -29,27 +29,37 @@ func warnOfUnlogged(ctx context.Context, o ShipOptions) (done func()) {
 			hints.SetDirectoryTime(h, fi.ModTime())
 	}
 	if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
-		reportUnlogged(ctx, o)
+		left = unloggedError(ctx, o.Repository)
 	}
 	return func() {
 		if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
 			remember(ctx, o.Repository, o.Log, sourceHint, h)
 		}
-	}
+	}, left
 }
 
-func reportUnlogged(ctx context.Context, o ShipOptions) {
-	c, err := catalog.Read(ctx, o.Repository, catalog.Options{Skim: true})
+// unloggedError does not count an increment that a backup is publishing. The lock is tried only if there is one, since
+// that turns away a backup which starts just then.
+func unloggedError(ctx context.Context, repo backend.Dir) error {
+	file := newestUnlogged(ctx, repo)
+	if file == "" || repository.TryLock(ctx, repo) != nil || newestUnlogged(ctx, repo) != file {
+		return nil
+	}
+	return fault.New(fault.Gap, "the newest increment, %s, has no entry, so it is not shipped: it is of repozo, or "+
+		"of a killed backup", file).Keeping("the targets get all earlier backups").
+		Remedy("run %s, then ship again", fault.Run("backup"))
+}
+
+// newestUnlogged returns the file of the newest increment if that has no entry, or else "".
+func newestUnlogged(ctx context.Context, repo backend.Dir) string {
+	c, err := catalog.Read(ctx, repo, catalog.Options{Skim: true})
 	if err != nil || c.Usable() != nil {
-		return
+		return ""
 	}
-	// A backup may be publishing it. The lock is tried last, since that turns away a backup which starts just then.
-	last := c.Newest().Last()
-	if last.Entry == nil && !catalog.IsJournal(last) && repository.TryLock(ctx, o.Repository) == nil {
-		o.Log.Warn("the newest increment has no entry, so it is not shipped: it is of repozo, or of a killed backup",
-			"repository", o.Repository, "increment", last.File, "next",
-			fault.Stepf("run %s, then ship again", fault.Run("backup")))
+	if last := c.Newest().Last(); last.Entry == nil && !catalog.IsJournal(last) {
+		return last.File
 	}
+	return ""
 }
 
 // sendRepozo sends the older chains that repozo has made: no entry names them. They come before the log of a new

@@ -108,7 +108,7 @@ func isHealing() bool {
 // expected is the output about a backup by repozo, and about an unfinished backup or shipment, which looks like
 // one that has died.
 var expected = regexp.MustCompile(`.*(because a backup ran without --blobs|did not include the blobs|` +
-	`is still (writing|running)|\.dat is incomplete|has no entry, so it is not shipped).*\n`)
+	`is still (writing|running)|\.dat is incomplete).*\n`)
 
 // examine runs an examination, and returns what it has reported or recorded.
 func (s *overlaps) examine(ctx context.Context, examination string) (reported string) {
@@ -121,6 +121,8 @@ func (s *overlaps) examine(ctx context.Context, examination string) (reported st
 	} else if strings.HasPrefix(out.String(), "zodbrepl: ship to") {
 		// The shipment before the audit has met the lock of the job, or repozo -k has removed its source.
 		s.t.Log(&out)
+	} else if examination == "ship" && code == 6 && strings.Contains(out.String(), "has no entry, so it is not") {
+		s.t.Log(&out) // repozo has written the newest increment
 	} else if code != 0 || expected.ReplaceAllString(out.String(), "") != "" {
 		reported = fmt.Sprintf("exit code %d: %s", code, &out)
 	}
