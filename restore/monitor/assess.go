@@ -48,6 +48,7 @@ func (s Status) Check(l Limits, now time.Time) Verdict {
 	}
 	a.assessDrill()
 	a.assessDisks()
+	a.assessSiteSpace()
 	a.assessRecords()
 	a.assessHolds()
 	a.putRepairFirst((*a.List)[urgent:])
@@ -142,7 +143,9 @@ func (a *assessment) assessStandby() {
 	if a.LockedBy == 0 {
 		a.Add(triage.WatchStopped, "", "this standby is not updated: watch is not running")
 	}
-	a.assessAge(triage.WatchFails, "", "behind", a.BehindSince, a.limits.Lag, a.Unapplied())
+	if a.Follows() || !a.BehindSince.IsZero() { // else the lag is not known, and 0 would end an alarm
+		a.assessAge(triage.WatchFails, "", "behind", a.BehindSince, a.limits.Lag, a.Unapplied())
+	}
 }
 
 func (a *assessment) assessMaster() {

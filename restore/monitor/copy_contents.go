@@ -10,6 +10,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/diskspace"
 	"zodbrepl/internal/sys/durable"
 )
 
@@ -26,6 +27,9 @@ func (s *Status) measure(ctx context.Context, c *Copy, p Place, head history.Ref
 			fault.Stepf("repair Data.fs, then back up: %s", fault.Run("repair", "-f", s.Data, "-r", c.Where)))
 	}
 	if p.Local != "" {
+		if disk, err := diskspace.At(p.Local); err == nil {
+			s.disks.ofCopies = append(s.disks.ofCopies, disk)
+		}
 		if err := durable.MustBeMounted(filepath.Join(p.Local, "blobs")); err != nil {
 			c.fail(err)
 		}

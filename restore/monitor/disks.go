@@ -17,6 +17,8 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
+	"zodbrepl/incremental/copies/reserve"
+	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -26,6 +28,7 @@ import (
 	"zodbrepl/internal/sys/durable"
 	"zodbrepl/internal/sys/kernel"
 	"zodbrepl/internal/sys/timeout"
+	"zodbrepl/internal/text/units"
 	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
 )
@@ -40,25 +43,36 @@ const (
 
 // disks is the state of the disks of the node itself.
 type disks struct {
-	nodeID    string   // see nodeID
-	exhausted []string // directories on a disk with fewInodes
-	dir       string   // the blob directory; "": none is known
-	blobs     error    // of that
+	nodeID    string     // see nodeID
+	exhausted []string   // directories on a disk with fewInodes
+	sized     []siteDisk // those that report their free space
+	dir       string     // the blob directory; "": none is known
+	blobs     error      // of that
+
+	ofCopies []diskspace.Disk
 }
 
-// readDisks reads the inodes of the node's disks, and calls examine for its blob directory, unless dir is "".
+// siteDisk is the disk of the directory of Data.fs, or of the blobs.
+type siteDisk struct {
+	dir string
+	diskspace.Disk
+}
+
+// readDisks reads the free space of the node's disks, and calls examine for its blob directory, unless dir is "".
 func (s *Status) readDisks(ctx context.Context, dir string, examine func() error) {
 	s.disks.nodeID = nodeID(s.Data)
-	s.disks.readInodes(filepath.Dir(s.Data))
+	data, _ := filepath.EvalSymlinks(s.Data) // a new standby has none yet
+	s.disks.readSpace(filepath.Dir(cmp.Or(data, s.Data)))
 	if s.disks.dir = dir; dir == "" {
 		return
 	}
 	found, err := timeout.Get(ctx, timeout.Limit{Where: timeout.Path(dir), After: blobsLimit}, func() (disks, error) {
 		d := disks{blobs: cmp.Or(durable.MustBeMounted(dir), blob.CheckComplete(dir), examine())}
-		d.readInodes(dir)
+		d.readSpace(dir)
 		return d, nil
 	}, nil)
 	s.disks.blobs, s.disks.exhausted = cmp.Or(err, found.blobs), append(s.disks.exhausted, found.exhausted...)
+	s.disks.sized = append(s.disks.sized, found.sized...)
 }
 
 // nodeID returns a text that is the same for all processes that see one Data.fs, also in different containers and
@@ -74,9 +88,31 @@ func nodeID(data string) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendln(nil, boot, dir.Dev, dir.Ino, filepath.Base(path))))
 }
 
-func (d *disks) readInodes(dir string) {
-	if disk, err := diskspace.At(dir); err == nil && disk.Files >= 0 && disk.Files < fewInodes {
+func (d *disks) readSpace(dir string) {
+	disk, _ := diskspace.At(dir) // the reading of Data.fs, or of the blobs, reports the error
+	if disk.Files >= 0 && disk.Files < fewInodes {
 		d.exhausted = append(d.exhausted, dir)
+	}
+	if disk.IsKnown() {
+		d.sized = append(d.sized, siteDisk{dir, disk})
+	}
+}
+
+// assessSiteSpace judges the free space for Data.fs and the blobs. A disk is reported once, also if it has a copy.
+func (a *assessment) assessSiteSpace() {
+	reported := map[uint64]bool{}
+	for _, d := range a.disks.ofCopies {
+		reported[d.Device] = d.Lacks(a.limits.Free)
+	}
+	for _, d := range a.disks.sized {
+		uses := reserve.Uses{IsUsed: true, DiskSize: d.Size}
+		if !a.limits.IsFreeDefault {
+			uses.MinFree = &a.limits.Free
+		}
+		if d.Lacks(reserve.Of(uses).MinFree) && !reported[d.Device] {
+			reported[d.Device] = true
+			a.Add(triage.NoSpaceForSite, "", "%s: %s are free", d.dir, units.Bytes(d.Free))
+		}
 	}
 }
 

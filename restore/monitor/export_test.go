@@ -21,6 +21,9 @@ func MetricNames() (names []string) {
 	return names
 }
 
+// BehindSince returns the beginning of the lag that the page of a watch shows.
+func (h *Health) BehindSince() time.Time { return h.site().Status.BehindSince }
+
 // FullAt returns when a disk is full that has free bytes, and got some since a time.
 func FullAt(free, bytes int64, since, now time.Time) time.Time {
 	return growth{bytes: bytes, since: since}.fullAt(free, now)

@@ -54,6 +54,7 @@ type Health struct {
 	steps      hints.Durations  // how long each step took that applied something
 	stepped    time.Time        // when the step before ended, or the poll began
 	newest     *history.Record
+	waiting    time.Time    // when the master made the first entry that was listed since the standby had all
 	polling    time.Time    // when the last poll of the source began
 	listed     time.Time    // when the poll began that listed the source last
 	current    time.Time    // when the listing was made that had nothing new; zero: never
@@ -261,9 +262,13 @@ func (h *Health) Polling() { h.update(func() { h.polling = h.now(); h.stepped = 
 func (h *Health) Listed(newest *history.Record) {
 	h.update(func() {
 		h.listed = h.polling
-		if newest != nil {
-			h.newest = newest
+		if newest == nil {
+			return
 		}
+		if h.newest == nil || h.newest.Compare(h.state.Applied.Entry.Name) <= 0 {
+			h.waiting = newest.Created
+		}
+		h.newest = newest
 	})
 }
 

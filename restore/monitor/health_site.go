@@ -40,7 +40,7 @@ func (h *Health) site() Site {
 			applied = max(applied, n.Data.Chain.Number-1)
 		}
 		st.Pending = max(r.Newest.Entry.Number-applied, 1)
-		st.PendingBytes, st.BehindSince = r.Newest.Position-r.Position, r.Created
+		st.PendingBytes, st.BehindSince = r.Newest.Position-r.Position, h.waiting
 	}
 	if h.Clients != nil {
 		c := h.Clients()

@@ -86,7 +86,7 @@ func (s *Status) count(ctx context.Context, src backend.Source, v history.Verdic
 		return nil
 	}
 	if next, err := log.Read(ctx, v.Entry.Name); err == nil {
-		s.BehindSince = madeAt(ctx, src, next)
+		s.BehindSince = behindSince(ctx, src, next, head, st.Applied.Boundary)
 	}
 	s.Pending = 0
 	for first := v.Entry.Name; first.Epoch <= head.Epoch; first = (history.Name{Epoch: first.Epoch + 1}) {

@@ -15,6 +15,8 @@ type Limits struct {
 	Lag  time.Duration // of the oldest transaction or entry that a standby lacks
 	Free int64         // CRITICAL below so many bytes on a disk, WARNING without room for the next full
 	Full time.Duration // WARNING when a disk is full within that time, at the rate of the last days
+	// IsFreeDefault: nobody has set Free. Then a small disk of Data.fs or of the blobs needs less: see reserve.Of.
+	IsFreeDefault bool
 	// Drill is that of the newest drill without a fault, on a master; 0: none is needed.
 	Drill time.Duration
 	// Verified is that of the verification of all that the master's own repository has; 0: none is needed.

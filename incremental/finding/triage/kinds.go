@@ -78,6 +78,9 @@ var (
 	NoInodes    = kind(Critical, fault.Text("remove files that are not needed; df -i shows the inodes of each disk"))
 	LongHistory = kind(Warning, fault.Stepf("retain fewer recovery points; to see what a prune could remove: %s",
 		tryPrune.With("--cut-chains")))
+
+	NoSpaceForSite = kind(Critical,
+		fault.Text("free space on that disk, or enlarge it: when it is full, no commit can be stored there"))
 )
 
 // recorded has the kinds of package finding. A warning endangers no data that is backed up.
