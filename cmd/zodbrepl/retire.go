@@ -17,6 +17,7 @@ import (
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/node"
 	"zodbrepl/transport"
+	"zodbrepl/transport/s3/accesskey"
 )
 
 func retireCommand() *app.Command {
@@ -25,9 +26,9 @@ func retireCommand() *app.Command {
 		Usage:     "take a standby or a target out of service",
 		Arguments: []string{"NAME"},
 		Text: `Ends the holds and alarms of a standby or a target, also of one that is
-gone, and says what to remove from the configuration. It deletes no backup.
-Run it on the master. A standby whose watch still runs, or a target that gets
-another shipment, is back in service.
+gone, and says what to remove from the configuration. It deletes a bucket's
+stored access key, and no backup. Run it on the master. A standby whose watch
+still runs, or a target that gets another shipment, is back in service.
 
 NAME is the host name or node id of a standby, or the path or URL of a
 target. An unknown name gets the list of the known ones.
@@ -111,7 +112,11 @@ func runRetire(ctx context.Context, d retiring, out *ui.Console) error {
 
 	o := d.options
 	isRefused := p.NeedsDiscard && !o.discard
-	next := p.Afterwards
+	next, keys := p.Afterwards, d.accessKeys()
+	for _, file := range keys {
+		next = retire.Lines(next, fault.Stepf("revoke its access key at the store: retire removes only this host's "+
+			"copy, %s", file))
+	}
 	if isRefused {
 		giveUp := fault.Run("retire", d.fullName(), "--discard")
 		next = retire.Lines(p.Save, fault.Stepf("to accept the loss: %s", giveUp))
@@ -121,6 +126,11 @@ func runRetire(ctx context.Context, d retiring, out *ui.Console) error {
 	if p.IsRetired {
 		if err := d.apply(ctx, p); err != nil {
 			return fault.New(nil, "cannot retire %s", p.Copy).Because(err)
+		}
+		for _, file := range keys { // last: a retirement that fails must be able to read the target again
+			if err := accesskey.Remove(file); err != nil {
+				return fault.New(nil, "").Because(err).Keeping("%s is retired", p.Copy)
+			}
 		}
 	}
 	p.Remedy = next.Map(o.Advisor().Complete).String()

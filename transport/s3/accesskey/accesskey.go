@@ -151,7 +151,7 @@ func (k Key) check() error {
 func Load(config, target string) (k Key, ok bool, err error) {
 	path := Path(config, target)
 	content, err := durable.ReadFile(path, maxFile)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(content) == 0 { // see Remove
 		return Key{}, false, nil
 	}
 	if err != nil {

@@ -49,3 +49,21 @@ func TestAKeyIsPrivateToTheOwnerWithAnyUmask(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, key, loaded)
 }
+
+func TestAKeyIsRemovedAlsoFromADirectoryThatIsNotWritable(t *testing.T) {
+	dir := t.TempDir()
+	owner, err := os.Stat(dir)
+	require.NoError(t, err)
+	config := filepath.Join(dir, "site.yaml")
+	path, err := Store(config, "s3://acme/a", Key{ID: "id", Secret: "hush"}, owner)
+	require.NoError(t, err)
+	require.NoError(t, os.Chmod(filepath.Dir(path), 0o555)) // root removes the file all the same
+	defer os.Chmod(filepath.Dir(path), 0o755)
+
+	require.NoError(t, Remove(path))
+	left, _ := os.ReadFile(path)
+	require.Empty(t, left)
+	_, isStored, err := Load(config, "s3://acme/a")
+	require.NoError(t, err)
+	require.False(t, isStored)
+}
