@@ -133,7 +133,7 @@ func lookInto(path string) (blobs, dirs bool, err error) {
 	return blobs, dirs, err
 }
 
-// MakeBlobDir makes an empty blob directory, with the rights of the directory around it, but none for everybody. A
+// MakeBlobDir makes an empty blob directory, for its owner, and for the group of a shared directory around it. A
 // directory that is there keeps what it has, and gets what is missing. Whoever may list the directory may read
 // .layout: ZEO clients of other users may share the directory, and do not start otherwise.
 //
@@ -142,7 +142,7 @@ func MakeBlobDir(dir string, layout BlobLayout) error {
 	if err := durable.MustBeMounted(dir); err != nil {
 		return err
 	}
-	if err := durable.MakeSubdir(dir, 0o770|fs.ModeSetgid); err != nil {
+	if err := durable.MakePrivateSubdir(dir); err != nil {
 		return err
 	}
 	marker := filepath.Join(dir, BlobLayoutFile)

@@ -86,7 +86,7 @@ func TestTheLayoutIsFoundAsZODBFindsIt(t *testing.T) {
 
 func TestABlobDirectoryIsMadeWithTheRightsOfTheOneAroundIt(t *testing.T) {
 	around := t.TempDir()
-	require.NoError(t, os.Chmod(around, 0o755))
+	require.NoError(t, os.Chmod(around, 0o775))
 	dir := filepath.Join(around, "blobs")
 	for range 2 { // the second time it is there
 		require.NoError(t, filestorage.MakeBlobDir(dir, filestorage.Lawn))
@@ -96,7 +96,7 @@ func TestABlobDirectoryIsMadeWithTheRightsOfTheOneAroundIt(t *testing.T) {
 		for _, name := range []string{"", "tmp"} {
 			fi, err := os.Stat(filepath.Join(dir, name))
 			require.NoError(t, err)
-			require.EqualValues(t, 0o750, fi.Mode().Perm(), "never for everybody")
+			require.EqualValues(t, 0o770, fi.Mode().Perm(), "never for everybody")
 		}
 	}
 }

@@ -142,6 +142,9 @@ func (r *run) step(ctx context.Context, at *tip, src source, s history.Sight, v 
 		if err := r.mustShareHistory(ctx, src); err != nil {
 			return nil, err
 		}
+		if err := repository.BeginPrivately(ctx, r.Repository, r.Data); err != nil {
+			return nil, err
+		}
 	}
 	switch v.Step {
 	case history.CreateBegin:

@@ -24,7 +24,7 @@ func isOther(v history.Verdict) bool {
 }
 
 // checkEmpty refuses a target without a log that holds increments which this repository does not have. With Anew they
-// are renamed to quarantine.
+// are renamed to quarantine. One that has never had backups is made private.
 func (s *shipment) checkEmpty(ctx context.Context) error {
 	entries, err := s.target.List(ctx, "")
 	if err != nil {
@@ -35,7 +35,10 @@ func (s *shipment) checkEmpty(ctx context.Context) error {
 	if s.Anew && errors.Is(err, fault.Diverged) {
 		return s.beginAnew(ctx)
 	}
-	return err
+	if err != nil || s.isBegunAnew || repository.HasIncrement(entries) {
+		return err
+	}
+	return s.beginPrivately(ctx)
 }
 
 // beginAnew sets the history of the target aside. After a crash it is refused as before, and the next run with Anew

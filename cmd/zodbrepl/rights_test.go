@@ -50,6 +50,9 @@ func newAccounts(t *testing.T, umask int) *accounts {
 		require.NoError(t, os.Mkdir(a.path(dir), 0o755))
 		require.NoError(t, os.Chown(a.path(dir), zope, zope))
 	}
+	for _, dir := range []string{"one/repo", "two/repo"} { // shared with their group
+		require.NoError(t, os.Chmod(a.path(dir), 0o750))
+	}
 	a.grow("one", true)
 	require.NoError(t, os.Chown(a.path("one/Data.fs"), zope, zope))
 	require.NoError(t, os.Chmod(a.path("one/Data.fs"), 0o600))

@@ -18,8 +18,8 @@ import (
 	"zodbrepl/internal/sys/kernel"
 )
 
-// FileMode is the mode of every file in a repository. The group is that of the repository's directory: an account
-// reads the repository, and with it every object of the database, as a member of that group.
+// FileMode is the mode of every file in a repository that its group may enter. The group is that of the repository's
+// directory: an account reads the repository, and with it every object of the database, as a member of that group.
 const FileMode fs.FileMode = 0o640
 
 // createTries limits how often Create begins again because somebody removed its temporary file, or the name that was

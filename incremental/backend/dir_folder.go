@@ -121,6 +121,9 @@ func (f *folder) makeDir(ctx context.Context) (*os.File, error) {
 // root writes there belongs to the user who has begun the log, as that user's own files do.
 func (d Dir) giveRights(f *os.File, mode fs.FileMode) error {
 	fi, err := os.Stat(string(d))
+	if err == nil && fi.Mode()&0o010 == 0 { // the repository is closed to its group
+		mode &^= 0o070
+	}
 	if err == nil && os.Geteuid() == 0 && ownerOf(fi).Uid == 0 {
 		if log, lerr := os.Lstat(d.Path(history.Dir)); lerr == nil && ownerOf(log).Uid != 0 {
 			if ownerOf(log).Gid != ownerOf(fi).Gid {

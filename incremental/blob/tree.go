@@ -214,10 +214,10 @@ func Check(ctx context.Context, from Source, b Blob) error {
 }
 
 // fileMode returns the mode of a blob. Nobody may write to it. In a blob directory of ZODB whoever may list the
-// directory may read it; in a repository the group may, as all files there.
+// directory may read it; in a repository the group may, if it may enter.
 func (t *Tree) fileMode() fs.FileMode {
 	if t.layout == Store {
-		return 0o440
+		return 0o400 | (t.fi.Mode()&0o010)<<2
 	}
 	return 0o400 | t.fi.Mode()&0o444
 }

@@ -131,6 +131,7 @@ func (p *preflight) checkDirectory(ctx context.Context, v *triage.List, s *site,
 		fail(v, err)
 	}
 	if s.where == p.Repository {
+		checkReaders(ctx, v, backend.Dir(dir), p.Data)
 		if err := repository.TryLock(ctx, backend.Dir(dir)); err != nil {
 			v.Add(triage.Failure.Early().With(fault.NextStep(err)), "", "%s", err)
 		}
@@ -162,5 +163,17 @@ func (p *preflight) checkDirectory(ctx context.Context, v *triage.List, s *site,
 			fault.Quote(other.Username)),
 			"%s belongs to %s, who is not in the directory's group and cannot read the files of this account", dir,
 			other.Username)
+	}
+}
+
+// checkReaders warns of backups that are more readable than Data.fs. Only a first backup closes the directory itself.
+func checkReaders(ctx context.Context, v *triage.List, dir backend.Dir, data string) {
+	if _, err := os.Stat(data); err != nil || !durable.Exposes(string(dir), data) {
+		return
+	}
+	if entries, _ := dir.List(ctx, ""); repository.HasIncrement(entries) {
+		path := fault.Quote(string(dir))
+		v.Note(triage.Warning, "chmod 700 "+path+"\nif the group is to read them: chmod g+s "+path,
+			"the group of %s can read the backups, but not %s", dir, data)
 	}
 }

@@ -7,8 +7,7 @@ import (
 	"path/filepath"
 )
 
-// MakeDirs makes a directory and its missing parents, durably. Each gets the owner and the group of its parent, and
-// their permissions.
+// MakeDirs makes a directory and its missing parents, durably. Each is made by [MakePrivateSubdir].
 func MakeDirs(path string) error {
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -17,10 +16,19 @@ func MakeDirs(path string) error {
 	if err := MakeDirs(parent); err != nil {
 		return err
 	}
-	if _, err := os.Stat(parent); err != nil { // it may be a link to nothing
+	return MakePrivateSubdir(path)
+}
+
+// MakePrivateSubdir is MakeSubdir for a directory that only its owner may use, and the group if the parent [IsShared].
+func MakePrivateSubdir(path string) error {
+	parent, err := os.Stat(filepath.Dir(filepath.Clean(path))) // it may be a link to nothing
+	if err != nil {
 		return err
 	}
-	return MakeSubdir(path, 0o770|fs.ModeSetgid)
+	if IsShared(parent.Mode()) {
+		return MakeSubdir(path, 0o770|fs.ModeSetgid)
+	}
+	return MakeSubdir(path, 0o700)
 }
 
 // MakeSubdir makes a directory, durably, unless it exists. It gets the owner and the group of its parent, and those of

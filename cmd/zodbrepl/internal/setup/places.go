@@ -259,6 +259,9 @@ func (s *setup) makeDirectories(ctx context.Context) error {
 	}
 	for _, db := range s.Databases {
 		setRights := func(d *os.File) error {
+			if !durable.GroupMayRead(db.owner.File.Sys().(*syscall.Stat_t).Gid, db.Data, db.Repository) {
+				return durable.SetRights(d, db.owner.File, 0o700)
+			}
 			return durable.SetRights(d, db.owner.File, fs.ModeSetgid|0o750) // the owner may not be in that group
 		}
 		err := db.owner.RetryIfDenied(func() error { return s.makeDirAll(ctx, db.Repository, setRights) })
