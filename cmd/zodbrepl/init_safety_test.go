@@ -30,7 +30,7 @@ func TestInitPutsNoOtherKeyInThePlaceOfALostOne(t *testing.T) {
 
 func TestInitKeepsARecoveryKeyThatTheConfigurationNames(t *testing.T) {
 	s := newOffsite(t, "encrypted directory")
-	s.configure("targets: ['WRITE']\nkey: " + site.Absolute("keys/recovery.key"))
+	s.configureVerbatim("targets: ['WRITE']\nkey: " + site.Absolute("keys/recovery.key"))
 	require.NoError(t, os.WriteFile("out/copy.key", s.read("keys/recovery.key"), 0o600))
 	require.Contains(t, s.run(0, "init --key out/copy.key"), "the configuration names it")
 	require.FileExists(t, "keys/recovery.key")

@@ -123,8 +123,19 @@ func (s *offsite) read(path string) []byte {
 
 func (s *offsite) isEncrypted() bool { return site.Parse(s.words["WRITE"]).Key != "" }
 
-// configure writes the configuration of the master, with further settings.
+// configure writes the configuration of the master, with further settings. It gives the master its own writer.key,
+// because check warns of a recovery.key beside that.
 func (s *offsite) configure(settings string) {
+	settings = s.expand(settings)
+	if key, err := os.ReadFile("keys/writer.key"); err == nil && strings.Contains(settings, "keys/writer.key") {
+		require.NoError(s.t, os.MkdirAll("master-keys", 0o700))
+		require.NoError(s.t, os.WriteFile("master-keys/writer.key", key, 0o600))
+		settings = regexp.MustCompile(`([/= ])keys/writer.key`).ReplaceAllString(settings, "${1}master-keys/writer.key")
+	}
+	s.configureVerbatim(settings)
+}
+
+func (s *offsite) configureVerbatim(settings string) {
 	text := fmt.Sprintf("data: %s\nblobs: %s\nrepository: %s\n%s\n", site.Absolute(s.data), site.Absolute(s.blobs),
 		site.Absolute("repo"), s.expand(settings))
 	require.NoError(s.t, os.WriteFile("site.yaml", []byte(text), 0o600))

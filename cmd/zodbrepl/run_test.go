@@ -483,7 +483,9 @@ func TestCheckShowsWhyAFormerMasterCannotFollow(t *testing.T) {
 	t.Parallel()
 	target, keys := t.TempDir(), t.TempDir()
 	zodbrepl(t, "keygen", "-o", keys)
-	one := newServedMaster(t, target, "key: "+filepath.Join(keys, "writer.key")).serve()
+	writer := filepath.Join(t.TempDir(), "writer.key") // check warns of a recovery.key beside it
+	require.NoError(t, os.Rename(filepath.Join(keys, "writer.key"), writer))
+	one := newServedMaster(t, target, "key: "+writer).serve()
 	two := newServedStandby(t, target, "key: "+filepath.Join(keys, "recovery.key")).serve()
 	one.awaitCheck("standbys 1")
 	two.awaitSameAs(one)
