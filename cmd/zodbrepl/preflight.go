@@ -96,7 +96,7 @@ func preflight(ctx context.Context, o *nodeOptions, log *slog.Logger) (render.Ch
 		return shares, err
 	}
 	p.Known = slices.Concat(configFindings(ctx, &o.Common), tryNotifications(ctx, &o.Common),
-		execFindings(ctx, &o.Common), clientCacheFindings(ctx, &o.Common))
+		execFindings(ctx, &o.Common), clientCacheFindings(ctx, &o.Common), zeoConfFindings(ctx, &o.Common))
 	for range 1 + catalog.MaxRestarts { // a job may change a log between two reads of it
 		takeOver.Store(false)
 		result.Verdict = monitor.Preflight(ctx, p)

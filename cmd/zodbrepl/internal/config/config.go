@@ -33,6 +33,8 @@ type File struct {
 	Path     string
 	Storages []Storage          // in their order in the file
 	Shared   map[string]Setting // the top level, as it is written; each of Storages has these too
+	// SiteConfig is the zeo.conf or zope.conf from which init has written the databases; "": it is not known.
+	SiteConfig string
 
 	noSettings string // how a message says that the file has none; "": it has some
 }
@@ -111,7 +113,9 @@ func Parse(path string, content []byte, known []string) (File, error) {
 	}
 	switch {
 	case root != nil && (root.Tag != "!!null" || root.Value != "" || root.Content != nil):
-		return reader{path, known, new(size)}.file(root)
+		file, err := reader{path, known, new(size)}.file(root)
+		file.SiteConfig = siteConfigOf(content)
+		return file, err
 	case slices.Contains(content, '#'):
 		return File{Path: path, noSettings: "has only comments"}, nil
 	}

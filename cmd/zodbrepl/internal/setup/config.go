@@ -121,7 +121,7 @@ func (s *setup) addition(ctx context.Context, old []byte) (text []byte, file con
 	if s.configTarget() == "" {
 		return nil, file, errors.New("it is a symbolic link to nothing")
 	}
-	heading := "# Written by zodbrepl init from " + yamlPath(s.SiteConfig) + ".\n" +
+	heading := config.Heading + yamlPath(s.SiteConfig) + ".\n" +
 		"# zodbrepl config example shows all settings.\n\n"
 	if len(old) > 0 {
 		heading = "\n" + heading
