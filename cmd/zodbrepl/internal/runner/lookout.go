@@ -77,8 +77,7 @@ func (l *lookout) run(ctx context.Context) {
 		}
 
 		now := time.Now()
-		isNeeded := s.plan.Notifier.Enabled() || s.plan.PingOf[s.job] != ""
-		if isNeeded && (s.isNewsAfter(checked) || !now.Before(nextCheck)) {
+		if s.plan.hasAlert(s.job) && (s.isNewsAfter(checked) || !now.Before(nextCheck)) {
 			checked = s
 			nextCheck = now.Add(l.check(ctx, s))
 		}

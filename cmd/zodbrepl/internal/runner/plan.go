@@ -43,6 +43,9 @@ type Plan struct {
 	Before, After []Peer
 }
 
+// hasAlert reports whether anybody hears from the service while it has a job.
+func (p *Plan) hasAlert(job string) bool { return p.Notifier.Enabled() || p.PingOf[job] != "" }
+
 // Peer is another database of the host.
 type Peer struct{ Name, Data string }
 

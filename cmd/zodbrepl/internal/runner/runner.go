@@ -109,6 +109,8 @@ func (l *loop) round(ctx context.Context) {
 		l.stopOutdated(p, st)
 	}
 
+	l.record.HasNoAlert = !p.hasAlert(l.job.nameFor(st))
+
 	// The end of a pause is published before the wish is read: a command never relies on a pause that is ending.
 	obstacle := l.publishUnlessPaused()
 	isPaused := service.IsPauseWanted(p.Data)

@@ -43,6 +43,8 @@ type Record struct {
 	IsPaused bool    `json:"paused,omitempty"`     // all jobs of the service have ended for a Pause
 	Problem  Problem `json:"job_problem,omitzero"` // why the job of the service does not work
 	Alarm    string  `json:"alarm,omitempty"`      // why the service does not report success to its dead man's switch
+
+	HasNoAlert bool `json:"has_no_alert,omitempty"` // the service has no notification, and no dead man's switch
 }
 
 // Read returns the record of the process that runs for a Data.fs. It is zero if none runs.
@@ -73,11 +75,19 @@ func Runs(data string) bool {
 	return r.Command == Command
 }
 
+// HasRun reports whether the last process that has looked after a Data.fs was the service.
+func HasRun(data string) bool {
+	var r Record
+	content, err := durable.ReadFile(data+recordExt, maxRecord)
+	return err == nil && json.Unmarshal(content, &r) == nil && r.Command == Command
+}
+
 // Presence publishes the Record of this process. One goroutine uses it.
 type Presence struct {
 	file    *os.File // nil: the lock is not held
 	size    int
 	written []byte
+	command string // of the record
 }
 
 // ErrTaken is the error of Publish while another process has the lock.
@@ -94,6 +104,10 @@ func (p *Presence) Publish(data string, r Record) error {
 	}
 
 	r.PID = os.Getpid()
+	return p.write(r)
+}
+
+func (p *Presence) write(r Record) error {
 	content, err := json.Marshal(r)
 	if err != nil || bytes.Equal(content, p.written) {
 		return err
@@ -104,16 +118,16 @@ func (p *Presence) Publish(data string, r Record) error {
 	if _, err := p.file.WriteAt(slices.Concat(content, padding), 0); err != nil {
 		return err
 	}
-	p.written = content
+	p.written, p.command = content, r.Command
 	return nil
 }
 
-// Close withdraws the record.
+// Close withdraws the record. Only its command stays in the file, for HasRun.
 func (p *Presence) Close() {
 	if p.file == nil {
 		return
 	}
-	_ = p.file.Truncate(0)
+	_ = p.write(Record{Command: p.command})
 	_ = unix.Flock(int(p.file.Fd()), unix.LOCK_UN) // a child may share the descriptor between fork and exec
 	p.file.Close()
 	*p = Presence{}
