@@ -8,27 +8,19 @@ import (
 	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/sys/diskspace"
-	"zodbrepl/internal/sys/timeout"
 )
 
 // The path of a target may show another disk, or the directory below its mount point.
 
 // mountFinder returns a function that finds the file system of a target, and asks the target at most once. A bucket
 // has no file system.
-func mountFinder(target backend.Place, where string) func(context.Context) diskspace.Mount {
+func mountFinder(target backend.Place) func(context.Context) diskspace.Mount {
 	var found *diskspace.Mount
 	return func(ctx context.Context) diskspace.Mount {
-		if found != nil {
-			return *found
-		}
-		found = new(diskspace.Mount)
-		if remote, ok := backend.StorageOf(target).(backend.Mounted); ok {
-			*found = remote.Mount(ctx)
-		} else if at, _, _ := parse(where); at.dir != "" {
-			limit := timeout.Limit{Where: target, After: 10 * time.Second}
-			*found, _ = timeout.Get(ctx, limit,
-				func() (diskspace.Mount, error) { return diskspace.MountOf(at.dir), nil }, nil)
+		if found == nil {
+			found = new(auditstate.MountOf(ctx, target))
 		}
 		return *found
 	}
@@ -121,33 +113,24 @@ func tookOverSince(ctx context.Context, s *shipment, epoch int) bool {
 	return newest.Host == s.host && s.own.HadOtherMaster(ctx, s.host, epoch, newest.Head.Epoch-1)
 }
 
-// checkMount notes that the mount of a target with a log is missing or back. It asks only a target that has gone back,
-// or whose mount has been missing before: a directory that was moved off its disk with all its files is as sound as it
-// was.
-func (a *auditNotes) checkMount(ctx context.Context, hint *hints.Hint) {
-	if a.isEmptyNoted || !a.hasGoneBack && !hints.WasUnmounted(*hint) {
-		return
+// checkMount refuses a target whose mount is missing. It must precede each record of what the path shows. It costs no
+// request unless the log of the target ends before sent, or cannot tell the target from the directory below it.
+func (a *auditNotes) checkMount(ctx context.Context, hint hints.Hint, sent history.Ref) error {
+	if a.isMountChecked || hint.Log.Head.Compare(sent.Name) >= 0 && !hints.MayHaveTwin(hint) {
+		return nil
 	}
-	now := a.mount(ctx)
-	h := auditstate.EmptiedOn(now, hints.Mount(*hint))
-	err := a.records().NoteMounted(ctx, now)
-	if h.MissingMount != "" {
-		a.route.logger.Warn("the target is not mounted: its backups go to the disk below the mount point",
-			"target", a.route.where, "next", "mount "+h.MissingMount)
-		err = a.records().NoteEmptied(ctx, h)
-	}
-	if err != nil {
-		a.route.logger.Warn("cannot record whether a target is mounted", "target", a.route.where, "err", err)
-		return
-	}
-	hints.SetMount(hint, now)
+	a.isMountChecked = true
+	return a.records().MustBeMounted(ctx, a.route.target)
 }
 
-// noteIdentity records what tells a target that has all entries from another one at its address. It asks only if the
-// target has a new chain, has gone back, or has no such record.
+// noteIdentity records what tells a target that has all entries from another one at its address. It asks another host
+// only if the target has a new chain, has no such record, or its mount was in doubt.
 func (a *auditNotes) noteIdentity(ctx context.Context, hint *hints.Hint, hasNewChain bool) {
-	if !a.route.storesObjects() && (hasNewChain || !hints.HasMount(*hint)) {
+	isLocal := repository.DirectoryOf(a.route.target) != ""
+	isDue := isLocal || hasNewChain || !hints.HasMount(*hint) || a.isMountChecked
+	if isDue && !a.route.storesObjects() {
 		hints.SetMount(hint, a.mount(ctx))
+		_ = a.records().NoteMounted(ctx, a.mount(ctx)) // else the next shipment does
 	}
 	if head := hint.Log.Head; hasNewChain || a.hasGoneBack || !hints.HasEpochStored(*hint, head.Epoch) {
 		hints.SetEpochStored(hint, head.Epoch, a.epochStored(ctx, head))

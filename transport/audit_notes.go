@@ -28,7 +28,7 @@ type auditNotes struct {
 
 	mount func(context.Context) diskspace.Mount // see mountFinder
 
-	isEmptyNoted, hasGoneBack bool // in this run
+	isEmptyNoted, hasGoneBack, isMountChecked bool // in this run
 }
 
 func (a *auditNotes) records() auditstate.Of {

@@ -236,7 +236,7 @@ func (s *shipment) makeParts(id string, opened backend.Place) {
 	s.names = nameCopier{route: r, all: s.All}
 	s.reports = damageReporter{route: r, own: s.own, id: id, findings: s.Findings}
 	s.audit = auditNotes{route: r, all: s.All, configured: s.Configured, afterBackup: s.AfterBackup,
-		hadBackups: s.hadBackups, mount: mountFinder(opened, s.where)}
+		hadBackups: s.hadBackups, mount: mountFinder(opened)}
 }
 
 func (s *shipment) route() route {

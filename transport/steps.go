@@ -104,6 +104,9 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 		return history.Judge(history.Ship, v), nil
 	}
 	s.hint.Log = s.there.Hint()
+	if err := s.audit.checkMount(ctx, s.hint, s.sent); err != nil {
+		return history.Verdict{}, err
+	}
 	head := s.hint.Log.Head
 	if s.before == (history.Ref{}) && len(s.there.Epochs) > 0 {
 		s.doubtOldRecords(ctx)
@@ -114,9 +117,6 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 	}
 	if len(s.there.Epochs) == 0 {
 		return history.Judge(history.Ship, v), nil
-	}
-	if s.before == (history.Ref{}) {
-		s.audit.checkMount(ctx, &s.hint)
 	}
 	if v.Origin, err = s.origin(ctx, line, head); err != nil {
 		return history.Verdict{}, err

@@ -46,10 +46,15 @@ func newDiskSite(t *testing.T, kind, settings string) *diskSite {
 // after lets days pass, commits, and runs a backup.
 func (s *diskSite) after(days int, backup string) string {
 	s.t.Helper()
+	s.pass(days)
+	return s.run(0, backup)
+}
+
+// pass lets days pass, and commits.
+func (s *diskSite) pass(days int) {
 	s.days, s.uploads = s.days+days, s.uploads+1
 	s.later(time.Duration(s.days) * 24 * time.Hour)
 	s.upload(filestorage.OID(1+s.uploads), "more")
-	return s.run(0, backup)
 }
 
 // swap puts the contents of a directory on the shelf as one disk, and brings in another, which may be new.
@@ -235,36 +240,112 @@ func TestDisksTakeTurnsWithoutACommitBetween(t *testing.T) {
 	}
 }
 
-func TestAMissingMountIsAWarningUntilItIsBack(t *testing.T) {
-	for name, c := range map[string]struct{ kind, path string }{
-		"a target":                     {"directory", ""},
-		"an encrypted target":          {"encrypted directory", ""},
-		"the repository":               {"directory", "repo"},
-		"the repository, encrypted to": {"encrypted directory", "repo"},
+// requireRefused runs a command that must fail for the missing mount of the target, and write nothing there.
+func (s *diskSite) requireRefused(code int, command string) {
+	s.t.Helper()
+	before := s.storedBelow()
+	require.Contains(s.t, s.run(code, command), "is not mounted", command)
+	require.Equal(s.t, before, s.storedBelow(), command)
+}
+
+// storedBelow returns the names in the directory of the target, with those of directories.
+func (s *diskSite) storedBelow() (names []string) {
+	require.NoError(s.t, filepath.WalkDir(s.dir, func(name string, _ os.DirEntry, err error) error {
+		names = append(names, name)
+		return err
+	}))
+	return names
+}
+
+func TestATargetThatIsNotMountedGetsNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind         string
+		hasOldBackup bool
+	}{
+		"an empty mount point":          {"directory", false},
+		"that of an encrypted target":   {"encrypted directory", false},
+		"a copy from before the volume": {"directory", true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			testkit.OneIn(t, 2)
-			s := newDiskSite(t, c.kind, "targets: ['WRITE']\nkeep-last: 99")
-			path := c.path
-			if path == "" {
-				path = s.dir
+			s := newDiskSite(t, c.kind, "targets: ['WRITE', second]\nkeep-last: 99\nprune-targets: true")
+			require.NoError(t, os.Mkdir("second", 0o750))
+			if c.hasOldBackup {
+				s.after(0, "backup")
+				require.NoError(t, os.CopyFS(filepath.Join(s.shelf, "below"), os.DirFS(s.dir)))
 			}
-			s.mount(path)
+			s.mount(s.dir)
+			s.after(0, "backup")
+
+			s.stop()
+			s.swap(s.dir, "disk", "below")
+			s.upload(90, "more")
+			s.later(48 * time.Hour) // the audit is due
+			for _, command := range []string{"backup", "backup --full", "ship", "ship --all", "ship --anew"} {
+				s.requireRefused(1, command)
+			}
+			s.requireRefused(2, "check")
+			s.run(0, "recover -r second -o out/Data.fs")
+			require.Equal(t, s.read(s.data), s.read("out/Data.fs"))
+			require.NoError(t, errors.Join(os.RemoveAll("out"), os.Mkdir("out", 0o750)))
+
+			s.swap(s.dir, "below", "disk")
+			s.mount(s.dir)
+			require.Empty(t, s.after(2, "backup")+s.run(0, "verify"))
+			s.run(0, "check")
+			s.requireCurrent("READ")
+		})
+	}
+}
+
+func TestALiveBackupWaitsForTheMountOfATarget(t *testing.T) {
+	s := newDiskSite(t, "directory", "targets: ['WRITE']")
+	s.mount(s.dir)
+	s.run(0, "backup")
+	s.stop()
+	s.swap(s.dir, "disk", "below")
+	hasAll := func(copy string) func() bool {
+		return func() bool {
+			var out bytes.Buffer
+			runUntil(t.Context(), []string{"zodbrepl", "recover", "-r", copy, "--stdout"}, &out, io.Discard)
+			return bytes.Equal(out.Bytes(), s.read(s.data))
+		}
+	}
+
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var log output
+	ended := make(chan int)
+	go func() { ended <- runUntil(ctx, []string{"zodbrepl", "backup", "--live"}, io.Discard, &log) }()
+	s.upload(2, "more")
+	until(t, "the commit in the repository", hasAll("repo"))
+	until(t, "the refusal", func() bool { return strings.Contains(log.String(), "is not mounted") })
+	stop()
+	<-ended
+	require.Len(t, s.storedBelow(), 1)
+}
+
+func TestABackupGoesOnAndFailsUntilItsRepositoryIsMounted(t *testing.T) {
+	for _, kind := range []string{"directory", "encrypted directory"} {
+		t.Run(kind, func(t *testing.T) {
+			testkit.OneIn(t, 2)
+			s := newDiskSite(t, kind, "targets: ['WRITE']\nkeep-last: 99")
+			s.mount("repo")
 			s.after(0, "backup")
 			s.after(1, "backup --full")
 			for outage := range 2 { // the second one finds the files of the first below the mount point
 				s.stop()
-				s.swap(path, "disk", "below")
+				s.swap("repo", "disk", "below")
 				for range 3 {
-					s.after(1, "backup")
+					s.pass(1)
+					require.Contains(t, s.run(1, "backup"), "is not mounted", outage)
 					require.Contains(t, s.run(1, "check"), "is not mounted", outage)
 				}
-				require.Len(t, s.fulls(path), outage+1, "older chains would fill the root disk")
+				require.Len(t, s.fulls("repo"), outage+1, "older chains would fill the root disk")
 				s.requireCurrent("READ")
 
-				s.swap(path, "below", "disk")
-				s.mount(path)
-				if printed := s.after(0, "backup"); c.path == "repo" && c.kind != "directory" {
+				s.swap("repo", "below", "disk")
+				s.mount("repo")
+				if printed := s.after(0, "backup"); s.isEncrypted() {
 					s.shipWithKey() // only the target has the backups of the outage
 				} else {
 					require.Empty(t, printed)
@@ -278,7 +359,7 @@ func TestAMissingMountIsAWarningUntilItIsBack(t *testing.T) {
 	}
 }
 
-func TestAMissingMountOnAnSFTPServerIsAWarning(t *testing.T) {
+func TestADirectoryThatAnSFTPServerHasNotMountedGetsNothing(t *testing.T) {
 	s := newDiskSite(t, "directory", "")
 	server, home := sshtest.Start(t, sshtest.Options{Dir: s.dir, Chroot: true}), sshtest.NewHome(t)
 	home.Trust(server)
@@ -297,10 +378,9 @@ func TestAMissingMountOnAnSFTPServerIsAWarning(t *testing.T) {
 	s.after(0, "backup")
 	server.SetRule(nil)
 	s.swap(s.dir, "disk", "below")
-	for range 3 {
-		s.after(1, "backup")
-		require.Contains(t, s.run(1, "check"), "is not mounted: since")
-	}
+	s.upload(90, "more")
+	s.requireRefused(1, "backup")
+	s.requireRefused(2, "check")
 	server.SetRule(mounted)
 	s.swap(s.dir, "below", "disk")
 	s.after(0, "backup")
@@ -375,8 +455,8 @@ func TestAMountThatComesAndGoesOnAnIdleSiteIsNoticed(t *testing.T) {
 	for range 2 {
 		s.stop()
 		s.swap(s.dir, "disk", "below")
-		s.run(0, "backup")
-		require.Contains(t, s.run(1, "check"), "is not mounted")
+		s.requireRefused(1, "backup")
+		s.requireRefused(2, "check")
 		s.swap(s.dir, "below", "disk")
 		s.mount(s.dir)
 		s.run(0, "backup")
@@ -393,8 +473,8 @@ func TestACopyMayMoveToTheDiskBelowItsMountPoint(t *testing.T) {
 		s.stop()
 		if !hasItsFiles {
 			s.loseTarget()
-			s.after(1, "backup")
-			s.acceptLoss("check", "is not mounted")
+			s.run(0, stepIn(t, s.run(1, "backup"), "retire"))
+			s.run(0, "ship --all")
 		}
 		s.after(0, "backup")
 		require.Len(t, s.fulls(s.dir), 2)

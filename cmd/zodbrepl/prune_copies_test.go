@@ -98,7 +98,7 @@ func TestAPruneAfterABackupHealsTheTargetOfAnotherJob(t *testing.T) {
 	s.run(0, "verify -r WRITE")
 }
 
-func TestNothingExpiresThatOnlyAnEmptyMountPointHasReceived(t *testing.T) {
+func TestNothingExpiresThatAnUnmountedTargetIsMissing(t *testing.T) {
 	for _, ship := range []string{"ship", "ship --all"} {
 		t.Run(ship, func(t *testing.T) { requireNoExpiryWhileUnmounted(t, ship) })
 	}
@@ -111,17 +111,17 @@ func requireNoExpiryWhileUnmounted(t *testing.T, ship string) {
 	s.run(0, ship)
 	s.stop()
 	s.swap(s.dir, "disk", "below")
-	for _, backup := range []string{"backup A -r repo", "backup A -r repo --full"} {
-		s.after(0, backup)
-		s.run(0, ship)
+	for _, backup := range []string{"backup", "backup --full"} {
+		s.upload(2, backup)
+		s.requireRefused(1, backup)
+		s.requireRefused(1, ship)
 	}
-	want := s.stored("fsz$")
 	require.Contains(t, s.run(0, "prune"), "is not mounted")
 
 	s.swap(s.dir, "below", "disk")
 	s.mount(s.dir)
 	s.run(0, "ship")
-	require.Equal(t, want, s.stored("fsz$"))
+	require.Len(t, s.stored("fsz$"), 3)
 	require.Contains(t, s.run(0, "prune -v"), " all ")
 	s.run(0, "check")
 }

@@ -273,7 +273,7 @@ func TestRetireAcceptsTheLossesThatANextStepNames(t *testing.T) {
 		s.run(0, strings.ReplaceAll(stepIn(t, s.run(2, "check"), "retire"), "'", ""))
 		s.run(0, "check")
 	})
-	for _, name := range []string{"repo", "TARGET"} {
+	for name, code := range map[string]int{"repo": 1, "TARGET": 2} {
 		t.Run("the disk of "+name+" is not mounted again", func(t *testing.T) {
 			s := newDiskSite(t, "directory", "targets: ['WRITE']")
 			path := site.Absolute(s.expand(name))
@@ -281,8 +281,8 @@ func TestRetireAcceptsTheLossesThatANextStepNames(t *testing.T) {
 			s.after(0, "backup")
 			s.swap(path, "disk", "below")
 			s.stop()
-			s.after(1, "backup")
-			s.run(0, stepIn(t, s.run(1, "check"), "retire"))
+			s.run(1, "backup")
+			s.run(0, stepIn(t, s.run(code, "check"), "retire"))
 			s.after(1, "backup")
 			s.run(0, "check")
 		})

@@ -13,7 +13,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/copies/backfill"
 	"zodbrepl/incremental/copies/placement"
 	"zodbrepl/incremental/copies/reserve"
@@ -105,11 +104,6 @@ func (o olderChains) sendTo(ctx context.Context, target site.Address, r *transpo
 		return err
 	}
 	defer place.Close()
-	if mount := (auditstate.Of{Repository: o.repo, Copy: place.String()}).MissingMount(ctx); mount != "" {
-		o.out.Logger().Warn("the target is not mounted, so no further older chains are sent to the disk below",
-			"target", target, "next", "mount "+mount)
-		return nil
-	}
 	donors := o.openDonors(ctx, target)
 	for _, d := range donors {
 		defer d.Close()

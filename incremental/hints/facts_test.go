@@ -78,7 +78,7 @@ var facts = []struct {
 		SetMount(h, diskspace.Mount{Dir: "/mnt/a", Point: "/mnt", ID: "[3 4]"})
 		SetMount(h, diskspace.Mount{Dir: "/mnt/a", Point: "/", ID: "[1 2]"})
 	},
-	holds: func(h Hint) bool { return WasUnmounted(h) && Mount(h).ID == "[1 2]" },
+	holds: func(h Hint) bool { return MayHaveTwin(h) && Mount(h).ID == "[1 2]" },
 }}
 
 func TestFactsKeepTheirStoredBytes(t *testing.T) {

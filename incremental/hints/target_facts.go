@@ -180,16 +180,16 @@ func SetMount(h *Hint, m diskspace.Mount) {
 	if m == (diskspace.Mount{}) && HasMount(*h) {
 		return
 	}
-	if m.Missing(Mount(*h)) != "" {
+	if earlier := Mount(*h); m.Missing(earlier) != "" || earlier.Missing(m) != "" {
 		h.SetReason(keyWasUnmounted, "yes")
 	}
 	value, _ := json.Marshal(m) // it has only strings
 	h.SetReason(keyMount, string(value))
 }
 
-// WasUnmounted reports whether a shipment has ever gone to the disk below the target's mount point. That directory
-// may then have the same log as the target.
-func WasUnmounted(h Hint) bool { return h.Told[keyWasUnmounted] != "" }
+// MayHaveTwin reports whether shipments have gone both to a mounted file system and to the directory below its mount
+// point. The two may then have the same log.
+func MayHaveTwin(h Hint) bool { return h.Told[keyWasUnmounted] != "" }
 
 // HasEpochStored reports whether a shipment has asked for EpochStored, also if it got no answer.
 func HasEpochStored(h Hint, epoch int) bool {

@@ -64,6 +64,7 @@ func (a *assessment) assessHealings(where string, e *examinations) {
 	since := fault.Time(emptied.At.Truncate(time.Second))
 
 	switch n := len(e.healings); {
+	case emptied.MissingMount != "" && !e.isOwn: // that is the problem of the copy
 	case emptied.MissingMount != "":
 		a.Add(triage.Unmounted(emptied.MissingMount, where), where, "%s is not mounted: since %s, its "+
 			"backups go to the disk below %s", where, since, emptied.MissingMount)

@@ -2,7 +2,10 @@ package monitor
 
 import (
 	"context"
+	"errors"
+	"slices"
 
+	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/history"
@@ -39,6 +42,9 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 		e := &examinations{present: of.Read(ctx, auditstate.Present), intact: of.Read(ctx, auditstate.Intact),
 			healings: of.Healings(ctx, now), isOwn: i == 0}
 		c.examined = e
+		if !e.isOwn && !c.Unknown {
+			noteMissingMount(ctx, c, of, places, s.Copies[0].LastTID)
+		}
 		c.IsUnrecorded = e.isOwn && s.Data != "" && !s.isStandby() &&
 			auditstate.Used{Data: s.Data}.Lacks(ctx, of.Repository, !e.present.Tried.IsZero())
 		c.Complete = e.present.Since.UTC()
@@ -52,6 +58,23 @@ func (s *Status) readEvidence(ctx context.Context, places []Place) {
 		if n := len(e.healings); n > 0 && e.healings[n-1].Lost == "" && !(e.isOwn && e.healings[n-1].WasEmpty) {
 			c.Healed = e.healings[n-1].At.UTC()
 		}
+	}
+}
+
+// noteMissingMount makes it the problem of a target that its path shows the disk below its mount point. It does not
+// ask another host whose copy has the last transaction of the repository.
+func noteMissingMount(ctx context.Context, c *Copy, of auditstate.Of, places []Place, last filestorage.TID) {
+	i := slices.IndexFunc(places, func(p Place) bool { return p.Source.String() == c.Where })
+	if i < 0 || c.LastTID >= last && repository.DirectoryOf(places[i].Source) == "" {
+		return
+	}
+
+	target := places[i].Source
+	if listed, ok := target.(listedOnce); ok {
+		target = listed.Source
+	}
+	if err := of.MustBeMounted(ctx, target); errors.Is(err, auditstate.ErrUnmounted) {
+		c.fail(err)
 	}
 }
 

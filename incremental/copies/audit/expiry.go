@@ -18,8 +18,6 @@ import (
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
-	"zodbrepl/internal/sys/diskspace"
-	"zodbrepl/internal/sys/timeout"
 )
 
 // Expiry is what a prune is about to remove from one copy.
@@ -102,14 +100,7 @@ func (sc *scope) isAway(ctx context.Context, failure error) bool {
 	case errors.Is(failure, fault.Absent):
 		return true
 	}
-
-	var now diskspace.Mount // unknown after a failure
-	if remote, ok := backend.StorageOf(sc.Place).(backend.Mounted); ok {
-		now = remote.Mount(ctx)
-	} else if sc.Dir != "" {
-		now, _ = timeout.Get(ctx, timeout.Limit{Where: sc.Place, After: time.Minute},
-			func() (diskspace.Mount, error) { return diskspace.MountOf(sc.Dir), nil }, nil)
-	}
+	now := auditstate.MountOf(ctx, sc.Place)
 	return now.Missing(hints.Mount(hints.OfTarget(ctx, sc.Repository, sc.of.Copy))) != ""
 }
 

@@ -34,12 +34,16 @@ func (s Site) newScope(ctx context.Context, c Copy, d auditstate.Depth) *scope {
 }
 
 func (sc *scope) mustBeMounted(ctx context.Context) error {
-	if sc.Err != nil || sc.Dir == "" {
-		return sc.Err
+	err := sc.Err
+	if err == nil && sc.Dir != "" {
+		err = timeout.Do(ctx, timeout.Limit{Where: sc.Place, After: time.Minute}, func() error {
+			return durable.MustBeMounted(filepath.Join(sc.Dir, "blobs"))
+		})
 	}
-	return timeout.Do(ctx, timeout.Limit{Where: sc.Place, After: time.Minute}, func() error {
-		return durable.MustBeMounted(filepath.Join(sc.Dir, "blobs"))
-	})
+	if err != nil || sc.IsOwn {
+		return err
+	}
+	return sc.of.MustBeMounted(ctx, sc.Place)
 }
 
 // lockHealing waits a while for another run that heals the copy.

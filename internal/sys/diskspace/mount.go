@@ -49,10 +49,11 @@ func (m Mount) Shows(earlier Mount) bool {
 }
 
 // Missing returns the mount point that the directory was below at an earlier time, if nothing is mounted there now.
-// Otherwise it returns "".
+// Otherwise it returns "", also for the same file system: a container and its host see it at different mount points.
 func (m Mount) Missing(earlier Mount) string {
 	isBelow := strings.HasPrefix(m.Dir+"/", earlier.Point+"/")
-	if isBelow && len(m.Point) < len(earlier.Point) {
+	isSame := m.ID != "" && m.ID == earlier.ID
+	if isBelow && !isSame && len(m.Point) < len(earlier.Point) {
 		return earlier.Point
 	}
 	return ""

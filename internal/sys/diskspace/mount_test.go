@@ -22,6 +22,7 @@ func TestAMountIsMissingOnlyIfTheDirectoryIsOnTheDiskBelow(t *testing.T) {
 		"a disk further down":     {mount{Dir: "/mnt/a/zodb", Point: "/mnt/a/zodb", ID: "2"}, "", true},
 		"a disk without an id":    {mount{Dir: "/mnt/a/zodb", Point: "/mnt/a"}, "", false},
 		"a link to another place": {mount{Dir: "/mnt/ab", Point: "/", ID: "2"}, "", true},
+		"outside its container":   {mount{Dir: "/mnt/a/zodb", Point: "/", ID: "1"}, "", false},
 		"an unknown disk":         {mount{}, "", false},
 	} {
 		require.Equal(t, c.missing, c.now.Missing(earlier), name)
