@@ -68,7 +68,7 @@ func TestVerifyNamesWhatItCannotExamine(t *testing.T) {
 	s.configure("targets: ['WRITE']")
 	s.run(0, "backup")
 	require.NoError(t, os.Rename(s.dir, s.dir+".away"))
-	require.Regexp(t, `repository +good .*\ntarget +unexamined `, s.run(0, "verify"))
+	require.Regexp(t, `repository +good .*\ntarget +unexamined `, s.run(1, "verify"))
 	require.NoError(t, os.Rename(s.dir+".away", s.dir))
 	s.run(0, "backup")
 	s.run(1, "check")

@@ -148,7 +148,7 @@ func TestAVerificationThatCouldNotReachATargetIsOverWithItsNextAudit(t *testing.
 			if hasMountPoint {
 				require.NoError(t, os.Mkdir(s.dir, 0o750))
 			}
-			s.run(0, "verify")
+			s.run(1, "verify")
 			require.NoError(t, errors.Join(os.RemoveAll(s.dir), os.Rename("away", s.dir)))
 			require.Contains(t, s.run(1, "check"), "the last verification has failed")
 

@@ -84,18 +84,19 @@ func TestASearchNamesTheOptionThatOpensACopy(t *testing.T) {
 		"targets: ['sftp://localhost/x']\nssh-command: " + t.TempDir() + "/missing": "--ssh-command",
 	} {
 		s.configure(target + "\nscratch: " + t.TempDir())
-		for line, code := range map[string]int{"dump /docs/a.pdf -o a": 1, "export /docs/a.pdf -o a.zexp": 1,
-			"show /docs/a.pdf --history": 1, "show /docs --history": 0, "ls --deleted": 0, "find a.pdf": 0} {
-			out := s.run(code, line)
+		for line, isMissing := range map[string]bool{"dump /docs/a.pdf -o a": true, "find a.pdf": false,
+			"export /docs/a.pdf -o a.zexp": true, "show /docs/a.pdf --history": true, "show /docs --history": false,
+			"ls --deleted": false} {
+			out := s.run(1, line)
 			require.Contains(t, out, option, line)
 			require.NotContains(t, out, "with -r", line)
-			require.Equal(t, code == 1, spellingFirst.MatchString(out), out)
+			require.Equal(t, isMissing, spellingFirst.MatchString(out), out)
 		}
 	}
 
 	s.configure("targets: ['WRITE']\nscratch: " + t.TempDir())
 	require.Contains(t, s.run(1, "dump /docs/page/title -o a"), "dump --field")
-	require.Contains(t, s.run(0, "ls --deleted --key keys/recovery.key --scratch missing"), "--scratch DIR")
+	require.Contains(t, s.run(1, "ls --deleted --key keys/recovery.key --scratch missing"), "--scratch DIR")
 	s.run(0, "export /docs/a.pdf -o a.zexp --key keys/recovery.key")
 	require.NoError(t, os.RemoveAll("repo"))
 	require.NoError(t, os.Remove(s.data))
@@ -120,7 +121,7 @@ func TestASealedCopyIsReportedOnlyForAChainThatIsNeeded(t *testing.T) {
 	s.run(0, "prune --keep-last 2")
 	s.configure(sealed)
 	require.NotContains(t, s.run(0, "show /docs/page"), "key")
-	require.Regexp(t, "note: [^\n]* was not searched [^\n]*--key", s.run(0, "ls --deleted"))
+	require.Regexp(t, "(?s) was not searched .*next: .*--key", s.run(1, "ls --deleted"))
 	require.Contains(t, s.run(1, "show /docs/a.pdf"), "--key")
 }
 

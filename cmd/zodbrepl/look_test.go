@@ -73,7 +73,7 @@ func TestAConfiguredSiteIsLookedIntoLiveAndFromEachCopy(t *testing.T) {
 	require.Contains(t, s.run(0, "ls /docs --scratch missing"+before), "a.pdf")
 	require.NoError(t, s.g.Pack(removal))
 	require.NoError(t, os.RemoveAll(s.blobs))
-	require.Contains(t, s.run(0, "dump /docs/a.pdf -o again.pdf"), "1 file verified")
+	require.Contains(t, s.run(1, "dump /docs/a.pdf -o again.pdf"), "1 file verified", "repo may have had a later one")
 	require.Equal(t, s.read("out/a.pdf"), s.read("again.pdf"))
 }
 

@@ -213,11 +213,12 @@ func TestSearchesReadTheChainsOfAllCopiesInOrder(t *testing.T) {
 		"show /docs/a.pdf --history": "Last", "dump /docs/a.pdf -o out": "1 file verified",
 		"export --path /docs/a.pdf -o a.zexp": removal.String(),
 	} {
-		out := s.run(0, line)
+		isOfPeriod := strings.Contains(line, "--deleted") || strings.Contains(line, "--history")
+		out := s.run(map[bool]int{true: 1}[isOfPeriod], line)
 		require.Contains(t, out, want, line)
-		require.Contains(t, out, "unmounted was not searched", line)
+		require.Equal(t, !strings.HasPrefix(line, "export"), strings.Contains(out, "unmounted was not searched"), line)
 	}
-	history := s.run(0, "show /docs/page --history")
+	history := s.run(1, "show /docs/page --history")
 	require.Contains(t, history, browse.Created)
 	require.NotContains(t, history, "that no backup has")
 	s.run(1, "ls /docs/a.pdf") // it is no search, so a mistyped path downloads no chain
@@ -228,7 +229,7 @@ func TestSearchesReadTheChainsOfAllCopiesInOrder(t *testing.T) {
 		require.NoError(t, os.WriteFile(path+".new", flipLast(s.read(path)), 0o600))
 		require.NoError(t, os.Rename(path+".new", path))
 	}
-	require.Contains(t, s.run(0, "ls --deleted"), "a part of "+s.dir+" was not searched")
+	require.Contains(t, s.run(4, "ls --deleted"), "a part of "+s.dir+" was not searched")
 	s.run(4, "export --path /docs/never -o a.zexp")
 }
 

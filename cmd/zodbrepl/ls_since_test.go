@@ -48,7 +48,7 @@ func TestTheChangesOfAPeriodHaveCommandsThatWork(t *testing.T) {
 		require.Len(t, l.Changed, want, line)
 		require.Len(t, l.Changed[0].Commands, 1, line)
 	}
-	require.Contains(t, s.run(0, "ls --since "+first+" -f "+s.data), "the list is complete only from there")
+	require.Contains(t, s.run(1, "ls --since "+first+" -f "+s.data), "the list is complete only from there")
 	require.Regexp(t, "show --path /docs/page .* --at "+edit, s.run(0, "ls --since "+first+" --at "+edit))
 
 	last := s.g.LastTID().String()

@@ -56,20 +56,16 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 		return res, err
 	}
 	// A pack has not been backed up yet, or this host only keeps the repository: that is no fault of the backups.
-	level := slog.LevelWarn
+	o.uncompared = copyCheck{o.Data, "data", checkUnexamined, fault.Line(err)}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, continuity.ErrPacked) ||
 		errors.Is(err, fault.Gap) { // a gap is reported with the repository
-		level = slog.LevelInfo
+		o.uncompared.Result = checkSkipped
 	}
-	o.uncompared = copyCheck{o.Data, "data", checkSkipped, fault.Line(err)}
-	if level == slog.LevelWarn {
-		o.uncompared.Result = checkUnexamined
-	}
-	out.Logger().Log(ctx, level, "Data.fs was not verified", "data", o.Data, "err", err, "next", fault.Next(err))
+	out.Logger().Info("Data.fs was not verified", "data", o.Data, "err", err, "next", fault.Next(err))
 	return scrub.Result{}, nil
 }
 
-// reportsLostData warns if the configured Data.fs is gone, although this host has had it.
+// reportsLostData reports the configured Data.fs as unexamined if it is gone, although this host has had it.
 func (o *verifyOptions) reportsLostData(ctx context.Context, source backend.Source, log *slog.Logger) bool {
 	data := configuredData(&o.Common)
 	if data == "" {
@@ -80,15 +76,30 @@ func (o *verifyOptions) reportsLostData(ctx context.Context, source backend.Sour
 		_, err := os.Stat(data)
 		return err
 	})
-	if !errors.Is(missing, fs.ErrNotExist) || !hasHadData(ctx, source, data) {
+	if !errors.Is(missing, fs.ErrNotExist) {
+		return false
+	}
+	if o.hasNoData = !hasHadData(ctx, source, data) && !o.hasFollowed(ctx, data, log); o.hasNoData {
 		return false
 	}
 
-	err := fault.New(nil, "%s does not exist", data).
-		Remedy("if its file system is not mounted, mount it\notherwise, for the next step: %s", fault.Run("check"))
-	o.uncompared = copyCheck{data, "data", checkUnexamined, fault.Line(err)}
-	log.Warn("Data.fs was not verified", "data", data, "err", err, "next", fault.Next(err))
+	o.uncompared = copyCheck{data, "data", checkUnexamined, data + " does not exist"}
 	return true
+}
+
+// hasFollowed is hasHadData for the configured copy that a standby follows. The state of the node may be gone with
+// Data.fs, and then the command reads the repository.
+func (o *verifyOptions) hasFollowed(ctx context.Context, data string, log *slog.Logger) bool {
+	from := o.DB.Configured.From
+	if from.Name == "" {
+		return false
+	}
+	followed, err := o.OpenBriefly(ctx, from, nil, log)
+	if err != nil {
+		return false
+	}
+	defer followed.Close()
+	return hasHadData(ctx, followed, data)
 }
 
 // hasHadData reports whether this host is known to be the master or a standby with that Data.fs. A host that only

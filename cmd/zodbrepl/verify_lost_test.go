@@ -14,7 +14,7 @@ func TestVerifyReportsThatTheFilesOfThisHostAreGone(t *testing.T) {
 	without := func(path, command string) string {
 		require.NoError(t, os.Rename(path, "away"))
 		defer func() { require.NoError(t, os.Rename("away", path)) }()
-		return s.run(0, command)
+		return s.run(1, command)
 	}
 	for dir, settings := range map[string]string{"a": "", "b": "from: READ\nnode-name: b"} {
 		s.data, s.blobs = dir+"/Data.fs", dir+"/blobs"
@@ -32,6 +32,8 @@ func TestVerifyIsSilentOnAHostThatHasNoDataFS(t *testing.T) {
 	s := newOffsite(t, "directory")
 	s.backup()
 	s.configure("node-name: archive")
-	require.NoError(t, os.Remove(s.data))
-	require.Empty(t, s.run(0, "verify"))
+	for _, path := range []string{s.data, s.blobs} {
+		require.NoError(t, os.RemoveAll(path))
+		require.Empty(t, s.run(0, "verify"))
+	}
 }

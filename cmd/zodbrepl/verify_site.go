@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -57,6 +58,19 @@ func (c copyCheck) orFault(err error) copyCheck {
 		c.Result = checkDamaged
 	}
 	return c
+}
+
+// firstUnexamined returns the error about the first copy that could not be examined, or nil.
+func firstUnexamined(checks []copyCheck) error {
+	for _, c := range checks {
+		if c.Result == checkUnexamined {
+			return fault.New(nil, "the verification is incomplete: %s (%s) was not examined: %s", c.Copy, c.Kind,
+				c.Note).
+				Remedy("if its file system is not mounted, mount it\notherwise, for the next step: %s",
+					fault.Run("check"))
+		}
+	}
+	return nil
 }
 
 // printCopyChecks prints all lines or none: cron mails them.
@@ -135,14 +149,13 @@ func (s *siteCheck) heals(ctx context.Context, own ownCheck) bool {
 	return s.healed > before
 }
 
-// complete verifies the targets, and adds the lines of all copies. It returns the first damage in a target. One that
-// cannot be examined is for check to report: it does not change the exit code.
+// complete verifies the targets, and adds the lines of all copies. It returns the first damage in a target.
 func (s *siteCheck) complete(ctx context.Context, own ownCheck, doc *verifyDocument) (damage error) {
 	if s.o == nil || ctx.Err() != nil {
 		return nil
 	}
 	if doc.Copies = s.ownLines(own); s.unknown != nil { // backup and check refuse these settings
-		doc.Copies, doc.Partial = append(doc.Copies, copyCheck{Copy: "all", Kind: "target"}.orFault(s.unknown)), true
+		doc.Copies = append(doc.Copies, copyCheck{Copy: "all", Kind: "target"}.orFault(s.unknown))
 	}
 	s.vouchForStandby(ctx, doc.Copies)
 	for _, c := range s.targets() {
@@ -150,8 +163,7 @@ func (s *siteCheck) complete(ctx context.Context, own ownCheck, doc *verifyDocum
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		line := s.targetLine(c, res)
-		doc.Copies, doc.Partial = append(doc.Copies, line), doc.Partial || line.Result == checkUnexamined
+		doc.Copies = append(doc.Copies, s.targetLine(c, res))
 		if res.Damage != nil && damage == nil {
 			doc.OK, damage = false, fault.New(nil, "the target %s is damaged", c.Place).Because(res.Damage)
 		}
@@ -262,6 +274,9 @@ func (s *siteCheck) ownLines(own ownCheck) (lines []copyCheck) {
 		lines = append(lines, line(data, "data", own.Data != nil, own.isDataPartial).orFault(own.data))
 	}
 	if dir, b := cmp.Or(s.Blobs, s.unfilled), own.blobs; dir != "" && s.o.Blobs == "" {
+		if s.o.hasNoData && errors.Is(b.Unread, fs.ErrNotExist) { // this host only keeps the repository
+			b = verify.LiveBlobs{}
+		}
 		lines = append(lines, line(dir, "blobs", b.IsCompared && s.unfilled == "", own.Partial && s.followed == nil).
 			orFault(cmp.Or(b.Damage, b.Unread)))
 	}

@@ -15,8 +15,8 @@ type OtherCopies interface {
 	Open(ctx context.Context, besides backend.Source) []backend.Source
 	// Failed records that the search has left out a copy, or one of its chains.
 	Failed(source backend.Source, err error)
-	// Unsearched returns a sentence for each copy that Open or the search has left out.
-	Unsearched() []string
+	// Unsearched returns an error for each copy that Open or the search has left out.
+	Unsearched() []error
 }
 
 // WarnOfReplacement logs that a search begins in another copy, after its repository has failed.

@@ -142,7 +142,7 @@ func (o *Object) place(ctx context.Context, m *graph.Map) (err error) {
 		if isPast = isPast || isItem; isItem && len(o.Way) < 2*MaxDepth || !isPast && len(o.Way) < MaxDepth {
 			o.Way = append(o.Way, Place{OID: m.OID(s)})
 		} else if isItem || !isPast {
-			o.Warn("the way from the root is too long to be shown in whole")
+			o.AddProblem("", fault.New(nil, "the way from the root is too long to be shown in whole"))
 		}
 	}
 	if slices.Reverse(o.Way); o.Way == nil {

@@ -25,21 +25,22 @@ type Retrieved struct {
 	Notes []string
 }
 
-// Retrieve calls use with an object that is to be put back into a site. It searches as Show does, but prefers the
-// backups, whose records are verified. It takes the object from Data.fs only in two cases:
+// Retrieve calls use with an object that is to be put back into a site. It finds the state that Show finds, but
+// prefers the backups, whose records are verified. It takes the object from Data.fs only in two cases:
 //
 //   - Data.fs continues the last chain, and has the object after the end of that chain. use gets the chain too, to
-//     verify the records that both have. If use fails, it is called again with the object in the chain. Without a
-//     moment, an object that both files have at their ends comes from the chain, without its later edits.
+//     verify the records that both have. If use fails, it is called again with the object in the chain.
 //   - No backup has the object.
 //
 // Unless removedIn is 0, the object is the one within the path that this transaction has removed. The moment of the
-// request must be that transaction. The errors are those of use and of the search.
-func Retrieve(ctx context.Context, r Request, removedIn filestorage.TID, use func(Retrieved) error) error {
+// request must be that transaction. The errors are those of use and of the search. After a success, the answer has
+// each reason why the object may be damaged or outdated.
+func Retrieve(ctx context.Context, r Request, removedIn filestorage.TID, use func(Retrieved) error) (*Answer, error) {
 	x := &retrieval{Request: r, removedIn: removedIn, use: use}
 	hasChoice := r.Repository != nil || r.Others != nil && !r.IsExact
 	if r.Data == "" || !hasChoice || timeline.IsSavedEnd(r.Data) {
-		return x.run(ctx, x.newSearch(r), nil)
+		s := x.newSearch(r)
+		return s.Answer, x.run(ctx, s, nil)
 	}
 
 	x.backups = x.newSearch(r)
@@ -60,8 +61,9 @@ type retrieval struct {
 	backups *Search
 	// isDataKnown reports that Data.fs continues the last chain, so that a search in it would find nothing else.
 	isDataKnown bool
-	isTaken     bool  // use has succeeded with the later transactions of Data.fs
-	dataFailure error // why the later transactions of Data.fs were not used
+	isDataAhead bool    // Data.fs has transactions after the last chain
+	taken       *Answer // nil unless use has succeeded with the later transactions of Data.fs
+	dataFailure error   // why the later transactions of Data.fs were not used
 }
 
 // These end a search early.
@@ -98,12 +100,6 @@ func (x *retrieval) run(ctx context.Context, s *Search, backup *timeline.File) e
 				return false, errors.Join(err, errNothingLater)
 			}
 		}
-		if backup != nil && found.Removal == nil && !x.IsExact {
-			backedUp, _ := backup.Locate(ctx, x.backups.Name.Target()) // Data.fs replaces an unreadable chain
-			if backedUp != nil && backedUp.OID == found.OID {
-				return false, errNothingLater
-			}
-		}
 		return false, x.use(Retrieved{Found: found, File: f, Backup: backup, Name: s.Name, IsGone: s.read != nil,
 			Notes: s.Answer.Warnings})
 	})
@@ -119,8 +115,10 @@ func (x *retrieval) tryLaterTransactions(ctx context.Context, backup *timeline.F
 
 	s := x.searchOfData()
 	s.beforeFirst = func(ctx context.Context, data *timeline.File) error {
+		s.doubt = data.Doubt // known damage is in records that the chain has too, and use compares those
 		last, _, err := data.Last()
 		if err == nil {
+			x.isDataAhead = last.TID > end.TID
 			x.isDataKnown, err = data.Continues(ctx, end.TID)
 		}
 		if err == nil && last.TID > end.TID { // a folder may have been renamed since the last backup
@@ -138,7 +136,7 @@ func (x *retrieval) tryLaterTransactions(ctx context.Context, backup *timeline.F
 	err = x.run(ctx, s, backup)
 	switch {
 	case err == nil:
-		x.isTaken = true
+		x.taken = s.Answer
 		return errTakenFromData
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -167,25 +165,31 @@ func isNotThere(err error) bool {
 }
 
 // conclude returns the result of the retrieval after the search in the backups has ended with err.
-func (x *retrieval) conclude(ctx context.Context, err error) error {
+func (x *retrieval) conclude(ctx context.Context, err error) (*Answer, error) {
 	isMissing := errors.Is(err, timeline.ErrNotFound)
 	switch {
-	case x.isTaken: // whatever has happened to ctx since
-		return nil
+	case x.taken != nil: // whatever has happened to ctx since
+		return x.taken, nil
+	case err == nil:
+		if x.dataFailure == nil && x.isDataAhead && !x.isDataKnown {
+			x.dataFailure = fault.New(nil, "%s does not have the last transaction of the backups", x.Data)
+		}
+		if x.dataFailure != nil {
+			x.backups.Answer.AddProblem("", timeline.Unusable(x.dataFailure))
+		}
+		return x.backups.Answer, nil
 	case isMissing && x.isDataKnown && x.dataFailure != nil: // it is about the object, not about opening the file
-		return x.dataFailure
-	case (err == nil || isMissing) && x.dataFailure != nil:
-		x.Log.Warn("Data.fs may have a later state, but it cannot be used: using its backups", "data", x.Data,
-			"err", x.dataFailure)
-		return err
+		return nil, x.dataFailure
+	case isMissing && x.dataFailure != nil:
+		return nil, fault.New(nil, "%v", timeline.Unusable(x.dataFailure)).Because(err)
 	case !isMissing || x.isDataKnown || x.IsExact:
-		return err
+		return nil, err
 	}
 
 	s := x.searchOfData()
 	failure := x.run(ctx, s, nil)
 	if s.isFound || ctx.Err() != nil {
-		return failure
+		return s.Answer, failure
 	}
-	return err
+	return nil, err
 }

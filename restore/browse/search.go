@@ -29,6 +29,8 @@ type Search struct {
 	acceptsDamage bool
 	// removedIn, unless it is 0, selects the object within the name that this transaction has removed.
 	removedIn filestorage.TID
+	// isOfPeriod: the answer is about all states, and not about one.
+	isOfPeriod bool
 	// skipsData: the search reads only the backups.
 	skipsData bool
 	// beforeFirst gets the first file before the object is looked for, and may end the search with an error.
@@ -96,6 +98,7 @@ func (s *Search) Once(ctx context.Context, use func(*timeline.File, *graph.Found
 //
 // use gets each state of the database, but not each chain: one is skipped if other files have all its states.
 func (s *Search) EachFile(ctx context.Context, use func(f *timeline.File, found *graph.Found) (bool, error)) error {
+	s.isOfPeriod = true
 	err := s.run(ctx, use)
 	if !s.isFound {
 		return err
@@ -140,10 +143,24 @@ func (s *Search) run(ctx context.Context, use func(*timeline.File, *graph.Found)
 	}
 
 	s.Answer.AddProblem("", s.doubt)
-	if s.Others != nil {
-		s.Answer.Warnings = append(s.Answer.Warnings, s.Others.Unsearched()...)
+	if s.Others == nil {
+		return err
+	}
+	for _, unsearched := range s.Others.Unsearched() {
+		if s.needsAllCopies() {
+			s.Answer.AddProblem("", unsearched)
+		} else {
+			s.Answer.Warn("%v", unsearched)
+		}
 	}
 	return err
+}
+
+// needsAllCopies reports whether a copy that was not searched may change the answer. It has no later state of an
+// object that was found at its moment, or just before the transaction that removed it.
+func (s *Search) needsAllCopies() bool {
+	isLastState := s.IsExact || s.Answer.Removal != nil && s.Answer.Removal.TID != 0
+	return s.isOfPeriod || !isLastState
 }
 
 // enter prepares a file for a question. It returns the object if this is the first file that has it.

@@ -37,12 +37,12 @@ import (
 // otherCopies implements catalog.OtherCopies.
 type otherCopies struct {
 	all   []backend.Source
-	notes []string
+	notes []error
 }
 
 func (o *otherCopies) Open(context.Context, backend.Source) []backend.Source { return o.all }
-func (o *otherCopies) Failed(_ backend.Source, err error)                    { o.notes = append(o.notes, err.Error()) }
-func (o *otherCopies) Unsearched() []string                                  { return o.notes }
+func (o *otherCopies) Failed(_ backend.Source, err error)                    { o.notes = append(o.notes, err) }
+func (o *otherCopies) Unsearched() []error                                   { return o.notes }
 
 // readingEachChain returns the result of a question whose search skips only the beginnings of later chains.
 func readingEachChain[T any](ask func() T) T {

@@ -46,6 +46,7 @@ type Result struct {
 // left out of a directory. After an error there is no output.
 func Write(ctx context.Context, r browse.Request, o Options) (Result, error) {
 	r.UsesIndex = true
+	r.NeedsIntact = true
 	d := &dump{options: o, meter: meter{tell: r.Progress}, count: r.Count}
 	isInto := false
 	if o.Output != "" {

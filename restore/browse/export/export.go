@@ -104,6 +104,9 @@ type Result struct {
 	IsZope       bool  `json:"is_zope"`
 	IsPython2    bool  `json:"is_python2"`
 	DryRun       bool  `json:"dry_run,omitempty"`
+	// IsPartial and Problems are those of a browse.Answer.
+	IsPartial bool     `json:"is_partial"`
+	Problems  []string `json:"problems"`
 }
 
 // Change is a transaction.
@@ -126,9 +129,9 @@ type Removal struct {
 // ErrNotFound is matched by the error about an object that no moment of the search has.
 var ErrNotFound = timeline.ErrNotFound
 
-// Run finds an object and exports it. The output is unchanged after an error, with one exception: the error is of
-// kind Corrupt, and the result is complete, if the chain is known to have been made of a damaged Data.fs, or if a
-// saved file differs from its hash.
+// Run finds an object and exports it. The output is unchanged after an error, unless the result IsPartial: then the
+// export is written, but may be outdated, may have damaged records (the error is of kind Corrupt), or cannot be
+// imported.
 //
 // Other errors match ErrNotFound, or are those of restore.Recover.
 func Run(ctx context.Context, o Options) (Result, error) {
@@ -140,26 +143,39 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	request := o.request()
 	o.Source = cmp.Or(request.Repository, request.BlobStore)
 	e := &exporter{Options: o}
+	var found *browse.Answer
 	err := cmp.Or(backend.RequireUnsealed(o.Source), e.checkOutput())
 	if err == nil {
-		err = browse.Retrieve(ctx, request, o.RemovedIn, func(m browse.Retrieved) error {
+		found, err = browse.Retrieve(ctx, request, o.RemovedIn, func(m browse.Retrieved) error {
 			e = newExporter(o, m)
 			e.prefersTrees = request.BlobStore != nil
 			return e.export(ctx)
 		})
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return Result{}, fault.New(nil, "").Because(err).Keeping("nothing was written")
-	case e.backup.Damage != nil:
-		return e.res, fault.New(fault.Corrupt, "the export may have damaged records: the chain %s was made of a "+
-			"damaged Data.fs", e.backup.Chain).Keeping("the export is complete, perhaps with that damage").
-			Remedy("to be sure, export from an earlier chain with --at: %s", fault.Run("list", "-r", e.Source))
-	case e.match.File.Altered != nil:
-		return e.res, fault.New(nil, "").Because(e.match.File.Altered).
-			Keeping("the export is complete, perhaps with that damage")
 	}
-	return e.res, nil
+	return e.conclude(found)
+}
+
+// conclude adds the problems of the export to those of its search, and returns the result.
+func (e *exporter) conclude(a *browse.Answer) (Result, error) {
+	if e.match.Backup != nil && e.backup.Damage != nil { // the search has read only Data.fs
+		a.AddProblem("", fault.New(fault.Corrupt, "the export may have damaged records: the chain %s was made of a "+
+			"damaged Data.fs", e.backup.Chain).
+			Remedy("to be sure, export from an earlier chain with --at: %s", fault.Run("list", "-r", e.Source)))
+	}
+	a.AddProblem("", e.unimportable)
+
+	e.res.IsPartial, e.res.Problems = a.IsPartial, a.Problems
+	if !a.IsPartial {
+		return e.res, nil
+	}
+	kept := "the export was written nevertheless"
+	if e.DryRun {
+		kept = "nothing was written"
+	}
+	return e.res, fault.New(nil, "").Because(a.Err()).Keeping("%s", kept)
 }
 
 // request returns the search for the object.
@@ -187,6 +203,7 @@ type exporter struct {
 	res    Result
 	// prefersTrees: a blob that the blob directory has is read from there first.
 	prefersTrees bool
+	unimportable error // why ZODB cannot import the export
 }
 
 func newExporter(o Options, m browse.Retrieved) *exporter {

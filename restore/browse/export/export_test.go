@@ -41,7 +41,8 @@ func TestObjectsAreWrittenBreadthFirstAndOnce(t *testing.T) {
 func TestAWeakReferenceIsNotFollowedAndIsReported(t *testing.T) {
 	s := newSite(t)
 	s.commit("link", item(page, "weak", raw("](X\x01\x00\x00\x00wC\x08\x00\x00\x00\x00\x00\x00\x00\x02\x85eQ")))
-	assert.EqualValues(t, 1, s.requireExport(s.zexp(news, newsTree, page), s.fromFile).Unimportable)
+	res := s.requirePartial(s.zexp(news, newsTree, page), "ZODB cannot import", s.fromFile)
+	assert.EqualValues(t, 1, res.Unimportable)
 }
 
 func TestAReferenceToAContainerIsReportedBeforeAnythingIsWritten(t *testing.T) {

@@ -22,6 +22,18 @@ func logging(to *bytes.Buffer) func(*Options) {
 	return func(o *Options) { o.Log = slog.New(slog.NewTextHandler(to, nil)) }
 }
 
+// requirePartial is requireExport for an export that is written in spite of a problem.
+func (s *site) requirePartial(want []byte, problem string, change ...func(*Options)) Result {
+	s.T.Helper()
+	res, err := Run(s.T.Context(), s.options(change...))
+	require.ErrorContains(s.T, err, problem)
+	require.True(s.T, res.IsPartial)
+	require.Contains(s.T, res.Problems[0], problem)
+	restoretest.RequireSame(s.T, want, restoretest.Read(s.T, s.output))
+	require.NoError(s.T, os.Remove(s.output))
+	return res
+}
+
 // damageData changes the last occurrence of a text in Data.fs, and leaves a valid record.
 func (s *site) damageData(text string) {
 	restoretest.Overwrite(s.T, s.G.Path(), int64(bytes.LastIndex(s.Bytes(), []byte(text))), []byte("X"))
@@ -47,15 +59,15 @@ func TestAnObjectThatTheBackupsHaveIsExportedFromThem(t *testing.T) {
 	}))
 }
 
-// A script for release 1.1 may undo a bad edit with the last backup.
-func TestAnEditAfterTheLastBackupIsExportedOnlyForItsMoment(t *testing.T) {
+func TestAnEditAfterTheLastBackupIsExported(t *testing.T) {
 	s := newSite(t)
 	s.backup()
 	backedUp := s.newsExport()
 	edit := s.commit("edit", item(page, "image", picture, "title", "vandalised"))
 
-	require.Empty(t, s.requireExport(backedUp, s.configured).Data)
-	s.requireExport(backedUp, s.configured, func(o *Options) {
+	require.Empty(t, s.requireExport(backedUp, s.configured, func(o *Options) { o.At = &catalog.Moment{} }).Data)
+	require.NotEmpty(t, s.requireExport(s.newsExport(), s.configured).Data)
+	s.requireExport(s.newsExport(), s.configured, func(o *Options) {
 		o.Path = ""
 		o.OID = new(filestorage.OID(news))
 	})
@@ -116,9 +128,11 @@ func TestDamageOfTheServerDoesNotGetIntoAnExport(t *testing.T) {
 			c.spoil(s)
 			s.commit("delete", smallTree(ploneTree))
 
-			var log bytes.Buffer
-			s.requireExport(want, s.configured, logging(&log))
-			require.Equal(t, !c.isLater, bytes.Contains(log.Bytes(), []byte("Data.fs may have a later state")))
+			if c.isLater {
+				s.requireExport(want, s.configured)
+			} else {
+				s.requirePartial(want, "Data.fs may have a later state", s.configured)
+			}
 		})
 	}
 }
@@ -134,21 +148,18 @@ func TestAFolderThatOnlyDataFsHasRenamedIsNotGone(t *testing.T) {
 	require.Equal(t, []string{"/Plone/stories/page", ""}, []string{res.LaterPath, res.Removal.Container})
 }
 
-func TestAnUnreadableDataFsOnlyAddsAWarning(t *testing.T) {
+func TestAnUnreadableDataFsLeavesTheExportOfTheBackups(t *testing.T) {
 	s := newSite(t)
 	s.backup()
 	want := s.newsExport()
 	restoretest.Overwrite(t, s.G.Path(), 0, []byte("junk"))
 
-	var log bytes.Buffer
-	s.requireExport(want, s.configured, logging(&log))
-	require.Contains(t, log.String(), "not a FileStorage file")
+	s.requirePartial(want, "not a FileStorage file", s.configured)
 
-	log.Reset()
-	err := s.requireRefusal(s.configured, withPath("/Plone/new"), logging(&log))
+	err := s.requireRefusal(s.configured, withPath("/Plone/new"))
 	require.ErrorIs(t, err, ErrNotFound)
 	require.ErrorContains(t, err, `"news"`)
-	require.Contains(t, log.String(), "not a FileStorage file")
+	require.ErrorContains(t, err, "not a FileStorage file")
 }
 
 func TestAMomentWithinTheBackupsDoesNotOpenDataFs(t *testing.T) {
@@ -171,7 +182,7 @@ func TestADataFsOfAnotherHistoryIsTheLastResort(t *testing.T) {
 	replaced.commit("edit", item(page, "image", picture, "title", "of another history"))
 	replaced.commit("create", smallTree(ploneTree, "new", free, "news", news), item(free))
 
-	s.requireExport(s.newsExport(), replaced.configured)
+	s.requirePartial(s.newsExport(), "does not have the last transaction", replaced.configured)
 	res := s.requireExport(replaced.zexp(free), replaced.configured, withPath("/Plone/new"))
 	require.Equal(t, []any{replaced.G.Path(), int64(0)}, []any{res.Data, res.VerifiedObjects})
 }

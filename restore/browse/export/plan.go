@@ -80,8 +80,9 @@ func (e *exporter) makePlan(ctx context.Context, found *graph.Found) (*plan, err
 			"missing", "objects", n, "oid", missing)
 	}
 	if e.res.Unimportable > 0 {
-		e.Log.Warn("ZODB cannot import this export: it has weak references, or references to another database",
-			"oid", unimportable, "next", "recover a copy of the database, and copy the content from there")
+		e.unimportable = fault.New(nil, "ZODB cannot import this export: oid %#x has a weak reference, or one to "+
+			"another database", uint64(unimportable)).
+			Remedy("recover a copy of the database, and copy the content from there")
 	}
 	return p, nil
 }

@@ -3,6 +3,7 @@ package inventory
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -47,8 +48,8 @@ func (w *removalWalk) noteFolder(folder sighting) {
 		return
 	}
 	if !ok && len(w.folders) == maxFolders {
-		w.Answer.Warn("only %d folders are followed through moves before the last pack, so deletions in other moved "+
-			"folders may be missing or have an earlier path", maxFolders)
+		w.Answer.AddProblem("", fmt.Errorf("only %d folders are followed through moves before the last pack, so "+
+			"deletions in other moved folders may be missing or have an earlier path", maxFolders))
 		return
 	}
 	w.folders[folder.key] = knownFolder{folder.Path, w.round}

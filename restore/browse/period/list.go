@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/internal/fault"
 	"zodbrepl/restore/browse"
 	"zodbrepl/restore/browse/graph"
 	"zodbrepl/restore/browse/timeline"
@@ -45,8 +46,8 @@ func List(ctx context.Context, r browse.Request, each func(*Listing, []ChangedIt
 	}
 
 	if q.reached != 0 && !q.isCut && ctx.Err() == nil {
-		q.Warn("transactions before %s are not known, so the list is complete only from there: %s",
-			browse.TIDText(q.reached), q.top.WhyNoEarlier(ctx))
+		q.AddProblem("", fault.New(nil, "transactions before %s are not known, so the list is complete only from "+
+			"there: %s", browse.TIDText(q.reached), q.top.WhyNoEarlier(ctx)))
 	}
 	q.Since = cmp.Or(q.Since, q.reached)
 	q.Changed = q.work.changedItems(func(*workItem) bool { return true })
@@ -151,14 +152,13 @@ func (q *changeSearch) noteLimits(w window) {
 	}
 	q.Since = cmp.Or(q.Since, q.reached)
 
-	const gap = "no backup has the transactions between %s and %s, so the list is complete only from there: "
+	effect := "credits a change to the last user who wrote the item"
 	if w.lastTID < q.After {
-		q.Warn(gap+"it compares these two states, and so may have changes from before the period",
-			browse.TIDText(w.lastTID), browse.TIDText(q.reached))
-		return
+		effect = "so may have changes from before the period"
 	}
-	q.Warn(gap+"it compares these two states, and credits a change to the last user who wrote the item",
-		browse.TIDText(w.lastTID), browse.TIDText(q.reached))
+	q.AddProblem("", fault.New(nil, "no backup has the transactions between %s and %s, so the list is complete only "+
+		"from there: it compares these two states, and %s", browse.TIDText(w.lastTID), browse.TIDText(q.reached),
+		effect))
 }
 
 // findTarget looks for the object of the request in a window.

@@ -109,7 +109,7 @@ func TestChangesClaimNothingThatNoBackupShows(t *testing.T) {
 				require.Equal(rt, changeLines(want), changeLines(l.Changed))
 				continue
 			}
-			require.Contains(rt, l.Warnings[0], browse.TIDText(l.Since))
+			require.ErrorContains(rt, l.Err(), browse.TIDText(l.Since))
 
 			kinds := map[string]string{}
 			for _, row := range l.Changed {

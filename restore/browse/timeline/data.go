@@ -9,6 +9,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
 	"zodbrepl/internal/sys/durable"
@@ -37,10 +38,32 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 	}
 	witness := s.witness(ctx) // first, because a live backup is never ahead of the file
 	f, err := s.openFile(ctx, direct, scan, witness)
-	if err == nil && s.Repository != nil {
+	if err != nil {
+		return nil, nil, err
+	}
+	if s.Repository != nil {
 		f.Repository, f.describe = s.Repository, describer(s.Repository)
 	}
-	return f, file, err
+
+	if f.Altered = s.knownDamage(ctx); f.Altered != nil && (s.NeedsIntact || s.IsExact) {
+		if last, _, err := f.Last(); err == nil && last.TID <= witness {
+			return nil, nil, errBackupIsBetter
+		}
+	}
+	return f, file, nil
+}
+
+var errBackupIsBetter = errors.New("the backups have the same transactions without the damage")
+
+// knownDamage returns an error if a verification has found bytes of Data.fs changed, and no repair has followed. The
+// finding does not list the records, and damage within a text leaves a valid one.
+func (s *Source) knownDamage(ctx context.Context) error {
+	known, ok := finding.Open(ctx, s.Data, nil).Get(finding.AlteredData)
+	if !ok {
+		return nil
+	}
+	return fault.New(fault.Corrupt, "the records that were read may be damaged: %s", known.Problem).
+		Remedy("to read the backups instead, give --at latest and no --data\n%s", fault.NextStep(known.Err()))
 }
 
 // openFile is openData for a file that is open. direct and scan have the same bytes.

@@ -46,8 +46,11 @@ type Source struct {
 	IsExact bool
 	// UsesIndex reads the index file of Data instead of all its headers. A graph.Map cannot be made then.
 	UsesIndex bool
-	Jobs      int
-	Seen      *restore.Seen
+	// NeedsIntact reads the backups in place of a Data that is known to be damaged, if they have all its transactions.
+	// So does IsExact.
+	NeedsIntact bool
+	Jobs        int
+	Seen        *restore.Seen
 	// Others have earlier chains too; may be nil.
 	Others catalog.OtherCopies
 	// Needs say which chains may be skipped; nil: only the beginnings of later ones.
@@ -68,9 +71,9 @@ type File struct {
 	Repository backend.Source
 	// Damage is the error about a chain that was made of a damaged Data.fs; nil: none is known.
 	Damage error
-	// Doubt says why Source.Data may be missing the last transactions up to the moment; nil: nothing suggests that.
+	// Doubt says why the file may be missing the last transactions up to the moment; nil: nothing suggests that.
 	Doubt error
-	// Altered is the error about a saved file that differs from its hash.
+	// Altered is the error about a Data.fs or a saved file that is known to differ from its hashes.
 	Altered error
 
 	describe func(context.Context, []blob.Blob) error // nil: there is no repository
@@ -96,6 +99,7 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 	}
 
 	o := s.snapshotOptions()
+	var doubt error
 	if s.Data != "" {
 		f, closer, err := s.openData(ctx)
 		switch {
@@ -110,8 +114,11 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 			}
 		case s.Repository == nil && !s.acceptsAnyCopy() || ctx.Err() != nil:
 			return err
-		case !errors.Is(err, fault.Gap) && !errors.Is(err, fs.ErrNotExist):
+		case errors.Is(err, fault.Gap), errors.Is(err, fs.ErrNotExist), errors.Is(err, errBackupIsBetter):
+		case s.IsExact:
 			s.Log.Warn("Data.fs cannot be read: using its backups", "data", s.Data, "err", err)
+		default:
+			doubt = Unusable(err)
 		}
 	}
 	if err := backend.RequireUnsealed(s.Repository); err != nil {
@@ -119,7 +126,7 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 	}
 	return restore.Snapshots(ctx, o, func(c *restore.Snapshot) (ok bool, err error) {
 		f := &File{View: graph.NewView(c.File, c.Index, c.End), Chain: c.Chain, Repository: c.Source,
-			Damage: c.Damage, describe: c.Describe, trees: trees}
+			Damage: c.Damage, Doubt: doubt, describe: c.Describe, trees: trees}
 		if s.At.TID != 0 {
 			if f.View, ok, err = f.UpTo(ctx, s.At.TID); !ok {
 				return true, err
@@ -127,6 +134,12 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 		}
 		return use(f)
 	})
+}
+
+// Unusable returns the problem of an answer that is from the backups, because Data.fs has failed with an error.
+func Unusable(err error) error {
+	return fault.New(nil, "Data.fs may have a later state, but only its backups can be used").Because(err).
+		Remedy("to ask for the state of the last backup, add --at latest")
 }
 
 // HasBackups reports whether there is a repository, or another copy.

@@ -26,9 +26,7 @@ func WithNewest(ctx context.Context, c *app.Common, log *slog.Logger,
 		return err
 	}
 
-	log.Warn("a copy that may be newer was not searched: the object may be outdated", "repository",
-		c.DB.Repository.Name, "err", err)
-	return run(nil, catalog.Moment{})
+	return run(nil, catalog.Moment{}) // Others try the repository again, and report it
 }
 
 // WithOwn calls run with the repository of the command, or with none if that cannot be opened.
