@@ -39,6 +39,7 @@ type diskSite struct {
 func newDiskSite(t *testing.T, kind, settings string) *diskSite {
 	s := &diskSite{offsite: newOffsite(t, kind), shelf: t.TempDir(), stop: func() {}}
 	s.configure(settings)
+	t.Setenv("ZODBREPL_MAX_COPY_VERIFY_AGE", "0d") // months pass without verify
 	t.Cleanup(func() { s.stop() })
 	return s
 }

@@ -63,8 +63,6 @@ var beginning = time.Date(2024, 1, 1, 12, 0, 0, 0, time.UTC)
 const configuration = `keep-within: %dd
 prune-targets: true
 full-every: %dd
-max-audit-age: 3d
-max-copy-verify-age: 30d
 min-free: 1M
 accept-handover: true
 storages:
@@ -162,6 +160,7 @@ func (s *site) install() {
 	var err error
 	s.identities, err = age.ParseIdentities(strings.NewReader(s.read("keys/recovery.key")))
 	s.must(err)
+	s.must(os.Rename(s.path("keys/writer.key"), s.path("writer.key"))) // check warns of a recovery.key beside it
 	s.configure()
 	for _, host := range []string{s.master, s.standby} {
 		s.makeDirectories(host)
@@ -229,7 +228,10 @@ func (s *site) keeps(where string) time.Duration {
 // address returns the path or URL of a repository or target.
 func (s *site) address(where, key string) string {
 	if where == bucket {
-		return s.store.URL("bucket", fmt.Sprintf("lock=%dd", lockLength/day), "key="+s.path("keys/"+key))
+		if key != "writer.key" {
+			key = "keys/" + key
+		}
+		return s.store.URL("bucket", fmt.Sprintf("lock=%dd", lockLength/day), "key="+s.path(key))
 	}
 	return s.path(where)
 }
