@@ -66,6 +66,11 @@ func TestKeysAreReadAsPeopleCopyThem(t *testing.T) {
 			"indented":     strings.ReplaceAll(text, "\n", " \n\n\t\u00a0"),
 			"no comments":  strings.TrimSpace(bare),
 			"one line":     strings.ReplaceAll(bare, "\n", " "),
+			"one field":    strings.ReplaceAll(text, "\n", " ") + "\n",
+			"no line ends": strings.ReplaceAll(text, "\n", ""),
+			"escaped":      strings.ReplaceAll(text, "\n", `\n`),
+			"only CR":      strings.ReplaceAll(text, "\n", "\r"),
+			"bare, joined": strings.ReplaceAll(bare, "\n", ""),
 			"lower case":   strings.ToLower(text),
 		} {
 			k, err := readText(t, copied)
@@ -88,6 +93,9 @@ func TestOtherFilesAreRefusedWithoutBeingQuoted(t *testing.T) {
 		"key=" + k.data.String():      "line 1 is neither",
 		fmt.Sprint(k.data, k.dataTo):  "the same key",
 		strings.Repeat(text, 100):     "larger",
+
+		strings.ReplaceAll(text[:len(text)-2], "\n", " "): "line 1 is incomplete",
+		strings.Replace(text, "\nAGE", "\n# AGE", 1):      "identities: 1",
 	} {
 		_, err := readText(t, other)
 		requireRefusal(t, err, want)

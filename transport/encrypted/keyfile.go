@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"filippo.io/age"
@@ -153,11 +154,25 @@ const (
 	recipientPrefix = "age1"
 )
 
+// withoutJoinedComments returns only the keys of a file that has lost its line ends, as in a field for a password:
+// its first comment would hide them. It returns any other text as it is.
+func withoutJoinedComments(text string) string {
+	if strings.Contains(strings.TrimSpace(text), "\n") {
+		return text
+	}
+	// Both kinds have 58 characters after their prefix, so they need no separator.
+	keys := regexp.MustCompile(`(?i)(`+identityPrefix+`|`+recipientPrefix+`)[0-9a-z]{1,58}`).FindAllString(text, -1)
+	if len(keys) < 2 && !strings.Contains(text, "#") {
+		return text
+	}
+	return strings.Join(keys, " ")
+}
+
 // parseKey drops the errors of age, which may quote their input.
 func parseKey(text string) (*Key, error) {
 	var identities []*age.X25519Identity
 	var recipients []*age.X25519Recipient
-	for i, line := range strings.Split(text, "\n") {
+	for i, line := range strings.Split(withoutJoinedComments(text), "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		for word := range strings.FieldsSeq(line) {
 			upper, lower := strings.ToUpper(word), strings.ToLower(word)
