@@ -168,6 +168,9 @@ func (s *starter) serviceOf(db *initDatabase) units.Service {
 		unit.Env = []string{"ZODBREPL_CONFIG=" + s.Config}
 	}
 	dirs := []string{filepath.Dir(db.Data), db.Blobs, db.Repository, db.from.Dir, app.First(db.settings, "scratch")}
+	if db.Blobs != "" { // blobs that are given up go to a directory beside it
+		dirs = append(dirs, filepath.Dir(db.Blobs))
+	}
 	for _, dir := range append(dirs, db.localTargets()...) {
 		if dir != "" {
 			unit.Writes = append(unit.Writes, app.Resolved(dir))

@@ -113,6 +113,7 @@ func (s Systemd) dropInDir(database string) string {
 
 func (s Systemd) writeDropIns(service Service) (written []string, err error) {
 	dir := s.dropInDir(service.Database)
+	service.Writes = s.existing(service.Writes)
 	for _, file := range []struct {
 		name, text string
 		isSecret   bool
@@ -144,6 +145,22 @@ func (s Systemd) writeDropIns(service Service) (written []string, err error) {
 	return written, nil
 }
 
+// existing replaces each missing directory by the nearest one above it, in which the service can then create it.
+// systemd ignores a missing path in ReadWritePaths, and looks at it only when the unit starts.
+func (s Systemd) existing(dirs []string) (all []string) {
+	isMissing := func(dir string) bool {
+		_, err := os.Stat(filepath.Join(s.Root, dir))
+		return errors.Is(err, os.ErrNotExist)
+	}
+	for _, dir := range dirs {
+		for isMissing(dir) && dir != filepath.Dir(dir) {
+			dir = filepath.Dir(dir)
+		}
+		all = append(all, dir)
+	}
+	return all
+}
+
 // dropIn returns the settings in which a service differs from the template, "" if there are none.
 func (s Service) dropIn() string {
 	var lines []string
@@ -162,7 +179,11 @@ func (s Service) dropIn() string {
 	}
 	for _, dir := range s.Writes {
 		line := "ReadWritePaths=" + quoted("-"+dir)
-		if isBelow(dir, "/home /root /run/user /usr /etc /boot") && !slices.Contains(lines, line) {
+		// Each line makes a mount point, which cannot be renamed, and across which no file can be moved.
+		isCovered := slices.ContainsFunc(s.Writes, func(above string) bool {
+			return isBelow(above, readOnly) && strings.HasPrefix(dir, above+"/")
+		})
+		if isBelow(dir, readOnly) && !isCovered && !slices.Contains(lines, line) {
 			lines = append(lines, line)
 		}
 	}
@@ -172,6 +193,9 @@ func (s Service) dropIn() string {
 	return "# zodbrepl init --start replaces this file. For your own settings, use systemctl edit.\n[Service]\n" +
 		strings.Join(lines, "\n") + "\n"
 }
+
+// readOnly are the directories that the template protects.
+const readOnly = "/home /root /run/user /usr /etc /boot"
 
 func isBelow(path, dirs string) bool {
 	return slices.ContainsFunc(strings.Fields(dirs), func(dir string) bool {

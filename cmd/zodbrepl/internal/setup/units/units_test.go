@@ -172,6 +172,20 @@ func TestADropInHasWhatTheTemplateLacks(t *testing.T) {
 	}
 }
 
+func TestTheServiceMayCreateItsMissingDirectories(t *testing.T) {
+	h := newHost(t)
+	h.write("home/plone/var/filestorage/Data.fs.lock", "")
+	h.write("usr/local/backups/.keep", "")
+	written, err := h.writeDropIns(Service{Database: "main", User: "zope", Writes: []string{
+		"/home/plone/var/filestorage", "/home/plone/var/blobs/main", "/usr/local/backups/main", "/srv/missing"}})
+	require.NoError(t, err)
+
+	text, err := os.ReadFile(written[0])
+	require.NoError(t, err)
+	_, settings, _ := strings.Cut(string(text), "[Service]\n")
+	require.Equal(t, "ReadWritePaths=\"-/home/plone/var\"\nReadWritePaths=\"-/usr/local/backups\"\n", settings)
+}
+
 func TestOnlyCrontabsWithAJobOfTheServiceAreFound(t *testing.T) {
 	h := newHost(t)
 	h.write("etc/cron.d/a", "# * * * * * zope zodbrepl backup\n0 1 * * * zope zodbrepl ship --all\n")
