@@ -39,8 +39,8 @@ func main() {
 	commit = buildCommit()
 	ended := make(chan int)
 	go func() {
-		ended <- supervise.Run(os.Args, app.Supervision(os.Args), func(ctx context.Context) int {
-			return program(ctx, os.Args, os.Stdout, journald.Stderr())
+		ended <- supervise.Run(os.Args, app.Supervision(os.Args), func(ctx context.Context, out, errs io.Writer) int {
+			return program(ctx, os.Args, out, journald.Stderr(errs))
 		})
 	}()
 	os.Exit(<-ended)

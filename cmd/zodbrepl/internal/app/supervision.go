@@ -20,7 +20,11 @@ func Supervision(args []string) supervise.Options {
 	args = CommandFirst(args)
 	c := CommandOf(args)
 	o := supervise.Options{NoChild: c.Is.Has(Serves), Grace: time.Duration(max(c.Grace, 1)) * SignalGrace, Failure: 1}
+	o.IsService = c.Is.Has(Serves)
+	o.IsUnattended = o.IsService || HasWord("backup ship", c.Name)
+	o.OutlivesHangUp = c.Name == "run"
 	if isLive(args) { // it makes a last increment
+		o.IsService = true
 		// systemd accepts notifications only from the process that it has started.
 		o.NoChild, o.Grace = os.Getenv("NOTIFY_SOCKET") != "", 3*SignalGrace
 	}

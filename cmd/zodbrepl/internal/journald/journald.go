@@ -2,7 +2,7 @@
 // sd-daemon(3). The priority comes from the level that the writer states, never from the text. With any other writer
 // than a Stream, At and Handler change nothing, so a command uses them always:
 //
-//	stderr := journald.Stderr()
+//	stderr := journald.Stderr(os.Stderr)
 //	log := slog.New(journald.Handler(stderr, func(w io.Writer) slog.Handler { return slog.NewTextHandler(w, nil) }))
 //	fmt.Fprintf(journald.At(stderr, slog.LevelError), "zodbrepl: %s\n", err)
 package journald
@@ -12,17 +12,16 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"os"
 
 	"github.com/coreos/go-systemd/v22/journal"
 )
 
-// Stderr returns the standard error of the process, as a Stream if the journal reads it.
-func Stderr() io.Writer {
+// Stderr returns w, which writes to the standard error of the process, as a Stream if the journal reads that.
+func Stderr(w io.Writer) io.Writer {
 	if ok, err := journal.StderrIsJournalStream(); err != nil || !ok {
-		return os.Stderr
+		return w
 	}
-	return Stream{W: os.Stderr}
+	return Stream{W: w}
 }
 
 // Stream writes the priority of Level before each line, and each message to W in one call. A writer that is wrapped

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"encoding/json"
+	"io"
 	"os"
 	"os/exec"
 	"runtime"
@@ -11,6 +12,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/journal"
+
+	"zodbrepl/cmd/zodbrepl/internal/logpipe"
 	"zodbrepl/cmd/zodbrepl/internal/service"
 )
 
@@ -42,6 +46,12 @@ type Program struct {
 	Environment []string
 }
 
+// The output of the weekly commands, which would else hang or die with the reader of the log.
+var (
+	stdout = sync.OnceValue(func() io.Writer { return logpipe.Wrap(os.Stdout) })
+	stderr = sync.OnceValue(func() io.Writer { return logpipe.Wrap(os.Stderr) })
+)
+
 // start runs a command line. A job gets the descriptor for its reports, and any other child a low priority.
 func (p Program) start(args []string, isJob bool) (*child, error) {
 	reports, theirs, err := os.Pipe()
@@ -59,6 +69,11 @@ func (p Program) start(args []string, isJob bool) (*child, error) {
 	if isJob {
 		c.cmd.ExtraFiles = []*os.File{theirs}
 		c.cmd.Env = append(c.cmd.Env, service.ReportVariable+"=3")
+	} else { // a job protects itself from a dead log
+		c.cmd.Stdout, c.cmd.WaitDelay = stdout(), time.Second
+		if isJournal, _ := journal.StderrIsJournalStream(); !isJournal { // a relay would hide it from the child
+			c.cmd.Stderr = stderr()
+		}
 	}
 
 	started := make(chan error)

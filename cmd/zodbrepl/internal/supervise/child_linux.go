@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unsafe"
 
 	"github.com/coreos/go-systemd/v22/journal"
 	"golang.org/x/sys/unix"
@@ -42,6 +43,27 @@ func hasServed(mounts []byte) bool {
 	return false
 }
 
+// adoptsOrphans reports whether the kernel makes this process the parent of each descendant that has lost its own.
+func adoptsOrphans() bool {
+	var isSubreaper int32
+	_, _, errno := unix.Syscall(unix.SYS_PRCTL, unix.PR_GET_CHILD_SUBREAPER, uintptr(unsafe.Pointer(&isSubreaper)), 0)
+	return os.Getpid() == 1 || errno == 0 && isSubreaper != 0
+}
+
+// reapUntil waits for all children until one has ended, and returns its status. The process that does the work could
+// not do that: it would take away the statuses of its own hooks.
+func reapUntil(child int) (s syscall.WaitStatus) {
+	for {
+		pid, err := syscall.Wait4(-1, &s, 0, nil)
+		if pid == child {
+			return s
+		}
+		if err != nil && err != syscall.EINTR {
+			return syscall.WaitStatus(syscall.SIGKILL) // it is gone, and has not succeeded for all that is known
+		}
+	}
+}
+
 func run(ctx context.Context, args []string, o Options, work func(context.Context) int) int {
 	if fd, err := strconv.Atoi(os.Getenv(asideEnv)); err == nil {
 		os.Unsetenv(asideEnv) // neither is for the programs that this one starts
@@ -51,12 +73,13 @@ func run(ctx context.Context, args []string, o Options, work func(context.Contex
 		_, _ = parent.Write([]byte{byte(code)})
 		return code
 	}
-	if o.NoChild || !mayHang() {
+	isReaper := o.IsService && adoptsOrphans()
+	if !isReaper && (o.NoChild || !mayHang()) {
 		return o.bounded(ctx, work)
 	}
 	o.Grace += parentGrace
 	return o.bounded(ctx, func(ctx context.Context) int {
-		if code, started := inChild(ctx, args); started {
+		if code, started := o.inChild(ctx, args); started {
 			return code
 		}
 		return work(ctx)
@@ -64,7 +87,7 @@ func run(ctx context.Context, args []string, o Options, work func(context.Contex
 }
 
 // inChild runs this program again, sends it SIGTERM at the end of ctx, and returns its exit code.
-func inChild(ctx context.Context, args []string) (code int, started bool) {
+func (o Options) inChild(ctx context.Context, args []string) (code int, started bool) {
 	runtime.LockOSThread() // the child is killed when the thread that started it ends
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
 	if err != nil {
@@ -72,9 +95,9 @@ func inChild(ctx context.Context, args []string) (code int, started bool) {
 	}
 	syscall.CloseOnExec(fds[0])
 	child, there := os.NewFile(uintptr(fds[0]), "child"), os.NewFile(uintptr(fds[1]), "parent")
-	out, errs := newRelay(os.Stdout), &relay{into: os.Stderr}
+	out, errs := newRelay(os.Stdout, o.stdout), &relay{into: os.Stderr}
 	if ok, err := journal.StderrIsJournalStream(); err != nil || !ok { // the journal waits for nobody
-		errs = newRelay(os.Stderr)
+		errs = newRelay(os.Stderr, o.stderr)
 	}
 	cmd := exec.Command("/proc/self/exe", args[1:]...)
 	cmd.Args[0], cmd.Stdin, cmd.Stdout, cmd.Stderr = args[0], os.Stdin, out.into, errs.into
@@ -97,8 +120,7 @@ func inChild(ctx context.Context, args []string) (code int, started bool) {
 	}()
 	go func() {
 		defer close(gone)
-		_ = cmd.Wait()
-		if s := cmd.ProcessState.Sys().(syscall.WaitStatus); s.Signaled() {
+		if s := reapUntil(cmd.Process.Pid); s.Signaled() {
 			ended <- 128 + int(s.Signal())
 		} else {
 			ended <- s.ExitStatus()

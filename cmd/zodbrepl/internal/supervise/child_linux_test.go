@@ -13,23 +13,27 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 )
 
 // TestMain lets the test binary be a supervised program, whether or not a file system of this host may hang.
 func TestMain(m *testing.M) {
+	if len(os.Args) == 2 && os.Args[1] == "adopts" {
+		os.Exit(adopt())
+	}
 	if len(os.Args) != 3 || os.Args[1] != "supervised" {
 		os.Exit(m.Run())
 	}
 	if os.Getenv(asideEnv) == "" {
 		ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-		code, _ := inChild(ctx, os.Args)
+		code, _ := Options{stdout: os.Stdout, stderr: os.Stderr}.inChild(ctx, os.Args)
 		os.Exit(code)
 	}
 	o := Options{Grace: time.Hour, Failure: 5}
 	if os.Args[2] == "ignores" {
 		o.Grace = time.Millisecond
 	}
-	code := Run(os.Args, o, func(ctx context.Context) int {
+	code := Run(os.Args, o, func(ctx context.Context, _, _ io.Writer) int {
 		fmt.Printf("working%s\n", os.Getenv(asideEnv))
 		switch os.Args[2] {
 		case "waits":
@@ -71,6 +75,36 @@ func TestTheParentExitsWithTheCodeOfItsChild(t *testing.T) {
 			require.Equal(t, code, cmd.ProcessState.ExitCode())
 		})
 	}
+}
+
+// adopt is a service that gets the orphans of its descendants, as process 1 does. It prints the pid of one.
+func adopt() int {
+	if os.Getenv(asideEnv) == "" && unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != nil {
+		return 1
+	}
+	o := Options{NoChild: true, IsService: true, Grace: time.Hour}
+	return Run(os.Args, o, func(ctx context.Context, _, _ io.Writer) int {
+		pid, _ := exec.Command("sh", "-c", "sleep 600 >/dev/null 2>&1 & echo $!").Output()
+		fmt.Printf("%s", pid)
+		<-ctx.Done()
+		return 9
+	})
+}
+
+func TestAServiceThatAdoptsOrphansLeavesNoZombie(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "adopts")
+	out, err := cmd.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	var orphan int
+	_, err = fmt.Fscan(out, &orphan)
+	require.NoError(t, err)
+
+	require.NoError(t, syscall.Kill(orphan, syscall.SIGKILL))
+	require.Eventually(t, func() bool { return syscall.Kill(orphan, 0) != nil }, time.Minute, time.Millisecond)
+	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+	require.Error(t, cmd.Wait())
+	require.Equal(t, 9, cmd.ProcessState.ExitCode())
 }
 
 func TestAServiceRunsInItsOwnProcess(t *testing.T) {

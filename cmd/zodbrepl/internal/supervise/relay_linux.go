@@ -11,11 +11,12 @@ import (
 type relay struct {
 	into *os.File // for the child
 	from *os.File // nil: into is the file itself
-	to   *os.File
+	to   io.Writer
 	done chan struct{}
 }
 
-func newRelay(f *os.File) *relay {
+// newRelay returns the relay to a file, which is written through to.
+func newRelay(f *os.File, to io.Writer) *relay {
 	fi, err := f.Stat()
 	if err != nil || fi.Mode()&(os.ModeNamedPipe|os.ModeSocket) == 0 {
 		return &relay{into: f}
@@ -24,10 +25,10 @@ func newRelay(f *os.File) *relay {
 	if err != nil {
 		return &relay{into: f}
 	}
-	p := &relay{into: w, from: r, to: f, done: make(chan struct{})}
+	p := &relay{into: w, from: r, to: to, done: make(chan struct{})}
 	go func() {
 		defer close(p.done)
-		_, _ = io.Copy(f, r)
+		_, _ = io.Copy(to, r)
 	}()
 	return p
 }

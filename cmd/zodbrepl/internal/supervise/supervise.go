@@ -5,7 +5,8 @@
 //
 // On Linux a process does not end while one of its threads waits in the kernel for a file system whose server is
 // unresponsive, not even by SIGKILL. So where such a file system is mounted, the command runs in a child process. When
-// the child has done its work, the parent exits with its code, even if the child cannot exit.
+// the child has done its work, the parent exits with its code, even if the child cannot exit. A service that is
+// process 1 runs in a child too, and the parent reaps the orphans of hooks.
 //
 //	os.Exit(supervise.Run(os.Args, supervise.Options{Grace: 15 * time.Second, Failure: 1}, work))
 package supervise
@@ -13,28 +14,55 @@ package supervise
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/term"
+
+	"zodbrepl/cmd/zodbrepl/internal/logpipe"
 )
 
 // Options say how a command is supervised.
 type Options struct {
 	// NoChild is for a service: its manager must see the process that does the work.
-	NoChild bool
-	Grace   time.Duration // that the work has after a signal
-	Failure int           // the exit code when the work is abandoned
+	NoChild   bool
+	IsService bool // it runs until it is stopped
+	// IsUnattended gives up output rather than wait for a reader, or end with one.
+	IsUnattended bool
+	// OutlivesHangUp ignores SIGHUP, unless there is a terminal that may have sent it.
+	OutlivesHangUp bool
+	Grace          time.Duration // that the work has after a signal
+	Failure        int           // the exit code when the work is abandoned, or its result is lost
+
+	stdout, stderr io.Writer // Run sets them
 }
+
+// Work is a command, which returns its exit code.
+type Work func(ctx context.Context, stdout, stderr io.Writer) int
 
 // Run returns the exit code of work, which it calls in this process, or in a child that is started with the same args
 // and so reaches Run again. The work may still be running then, so the caller exits next.
-func Run(args []string, o Options, work func(context.Context) int) int {
+func Run(args []string, o Options, work Work) int {
 	// The signals stay caught: a second one must not change the exit code.
 	ctx, _ := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	return run(ctx, args, o, work)
+	if o.OutlivesHangUp && !term.IsTerminal(unix.Stdin) && !term.IsTerminal(unix.Stderr) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // the hooks would inherit signal.Ignore
+	}
+	o.stdout, o.stderr = os.Stdout, os.Stderr
+	if o.IsUnattended {
+		o.stdout, o.stderr = logpipe.Wrap(os.Stdout), logpipe.Wrap(os.Stderr)
+	}
+
+	code := run(ctx, args, o, func(ctx context.Context) int { return work(ctx, o.stdout, o.stderr) })
+	if code == 0 && !o.IsService && logpipe.HasLost(o.stdout) {
+		fmt.Fprintln(o.stderr, "zodbrepl: the work is done, but its result is incomplete, because nobody reads it")
+		return o.Failure
+	}
+	return code
 }
 
 // After a signal, the output is checked each outputPoll. Nobody reads it if it is full stalledPolls times in a row.
@@ -60,7 +88,7 @@ func (o Options) bounded(ctx context.Context, work func(context.Context) int) in
 			return o.abandon(fmt.Sprintf("process %d does not exit within %s: a file system, a device or another "+
 				"program is unresponsive", os.Getpid(), o.Grace), "check the mounts of this host, then run")
 		case <-time.After(outputPoll):
-			if stalled++; !isFull(unix.Stdout) && !isFull(unix.Stderr) {
+			if stalled++; o.IsUnattended || !isFull(unix.Stdout) && !isFull(unix.Stderr) {
 				stalled = 0
 			}
 		}
