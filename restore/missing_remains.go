@@ -28,7 +28,7 @@ import (
 // returns false without an error for an empty file that is to be recovered as a missing one, and an error for the
 // other remains of a lost volume or a failed copy.
 //
-// A file of the site that ends as a server leaves it is accepted as it is, since a person may have rolled it back.
+// A file of the site that ends as a server leaves it is accepted here: see RefuseOutdated.
 // copies opens the repository and its targets. It is not called for such a file if that was ever packed.
 func MayStart(ctx context.Context, data, blobs string, copies func() ([]backend.Source, error)) (bool, error) {
 	copies = sync.OnceValues(copies)

@@ -93,6 +93,11 @@ func (u Used) NoteIfUnmounted(ctx context.Context, repo backend.Dir) error {
 	return nil
 }
 
+// MissingMount returns the mount point that the repository was below at its last backup, if nothing is mounted there.
+func (u Used) MissingMount(ctx context.Context, repo backend.Dir) string {
+	return u.emptied(ctx, repo).MissingMount
+}
+
 func (u Used) emptied(ctx context.Context, repo backend.Dir) Healing {
 	return EmptiedOn(diskspace.MountOf(repo.String()), u.disk(ctx, repo).Mount)
 }
