@@ -25,7 +25,7 @@ func (o *fullOptions) fullFlags() []cli.Flag {
 	return []cli.Flag{
 		app.BoolFlag(&o.full, "full F", "write a full backup, which starts a new chain"),
 		app.TextFlag(&o.fullEvery, "full-every", "",
-			"write a full backup when the newest chain reaches this `AGE`: 30d, 2w, 1y6mo"+app.InMonths),
+			"write a full backup when the newest chain reaches this `AGE`: 30d, 2w, 1y6mo"),
 		app.PercentFlag(&o.fullAbove, "full-above",
 			"write a full backup when the deltas of the newest chain exceed `PERCENT` of the size of its full backup"),
 		app.TextFlag(&o.fullAt, "full-at", "", "write a full backup that is due only at these `TIMES` of the day: "+

@@ -89,7 +89,7 @@ func (e effective) oddities(ctx context.Context) []app.Oddity {
 	return all
 }
 
-// spelledOut says for each time with the unit m whether that is minutes or months.
+// spelledOut says for each duration with the unit m that this is minutes.
 func spelledOut(shown []storageSetting) (notes []string) {
 	seen := map[string]bool{}
 	note := func(name, value, words string) {
@@ -100,16 +100,12 @@ func spelledOut(shown []storageSetting) (notes []string) {
 	for _, s := range shown {
 		for _, value := range s.Values {
 			switch {
-			case app.HasWord(app.AgeSettings, s.Setting):
-				note(s.Setting, value, units.SpellAge(value))
 			case app.HasWord(app.DurationSettings, s.Setting):
 				note(s.Setting, value, units.SpellDuration(value))
 			case app.HasWord("repository from targets", s.Setting) && strings.Contains(value, "://"):
 				_, query, _ := strings.Cut(value, "?")
 				for option := range strings.SplitSeq(query, "&") {
-					if name, text, _ := strings.Cut(option, "="); name == "keep-within" {
-						note(name, text, units.SpellAge(text))
-					} else if name == "patience" {
+					if name, text, _ := strings.Cut(option, "="); name == "patience" {
 						note(name, text, units.SpellDuration(text))
 					}
 				}
@@ -124,14 +120,15 @@ func (e effective) checkUsable() error {
 	trials := map[*app.Command]*app.Values{}
 	for _, s := range app.Settings {
 		if v, ok := e.variables[s.Name]; ok {
-			if err := cmp.Or(s.Validate(trials, v.Values), s.Usable(v.Values)); err != nil {
+			if err := cmp.Or(s.Validate(trials, v.Values), s.Usable(v.Values), s.UnclearAge(v.Values)); err != nil {
 				return v.Invalid(err)
 			}
 		}
 	}
 	for _, storage := range e.Storages {
 		for _, s := range app.Settings {
-			if err := s.Usable(storage.Settings[s.Name].Values); err != nil {
+			values := storage.Settings[s.Name].Values
+			if err := cmp.Or(s.Usable(values), s.UnclearAge(values)); err != nil {
 				return app.WithExample(app.Misplaced(e.Path, s, storage.Settings[s.Name], err))
 			}
 		}

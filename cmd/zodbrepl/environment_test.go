@@ -96,10 +96,9 @@ func TestOptionsSettingsAndVariablesHaveOneSyntax(t *testing.T) {
 func TestTheKindOfEverySettingIsThatOfItsOption(t *testing.T) {
 	for _, s := range app.Settings {
 		f := flagOfSetting(s)
-		usage, placeholder := app.UsageOf(f)
+		_, placeholder := app.UsageOf(f)
 		require.Equal(t, isTimeFlag(f), app.HasWord(app.DurationSettings, s.Name), s.Name)
 		require.Equal(t, placeholder == "AGE", app.HasWord(app.AgeSettings, s.Name), s.Name)
-		require.Equal(t, placeholder == "AGE", strings.Contains(usage, app.InMonths), s.Name)
 		require.Equal(t, app.HasWord("DIR FILE PATH DATA.FS REPOSITORY TARGET", placeholder) ||
 			app.HasWord("zeo python", s.Name), s.IsPath(), s.Name)
 	}

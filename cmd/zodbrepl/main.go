@@ -82,7 +82,7 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	r, err := app.NewRequest(ctx, args, stdout, stderr)
 	if err == nil && r.Command != nil {
 		ctx = r.Context(ctx)
-		err = r.Command.Run(ctx, r)
+		err = r.UnlessUnclearAge(func() error { return r.Command.Run(ctx, r) })
 	} else if r.IsService {
 		err = asService(ctx, err)
 	}

@@ -68,7 +68,7 @@ func (a Age) String() string {
 	for _, part := range []struct {
 		n    int
 		unit string
-	}{{a.Years, "y"}, {a.Months, "m"}, {a.Days, "d"}, {a.Hours, "h"}, {a.Minutes, "min"}} {
+	}{{a.Years, "y"}, {a.Months, "mo"}, {a.Days, "d"}, {a.Hours, "h"}, {a.Minutes, "min"}} {
 		if part.n > 0 {
 			fmt.Fprintf(&b, "%d%s", part.n, part.unit)
 		}

@@ -35,7 +35,7 @@ func (r Record) prune(where string) fault.Command {
 	command := fault.Run("prune", "-r", where)
 	for _, word := range []string{"last", "hourly", "daily", "weekly", "monthly", "yearly", "within"} {
 		if value := r.Keep["keep-"+word]; value != "" {
-			command = command.With("--keep-"+word, value)
+			command = command.With("--keep-"+word, units.SpellOutM(value, "mo")) // as earlier releases meant it
 		}
 	}
 	return command

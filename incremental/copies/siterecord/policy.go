@@ -53,7 +53,8 @@ type rules map[string]string
 func rulesOf(k retention.Keep) rules {
 	r := rules{}
 	for _, rule := range Rules(k) {
-		r[rule.Name] = rule.Value
+		// Stored rules are compared as text, so months keep the spelling of the first records.
+		r[rule.Name] = strings.Replace(rule.Value, "mo", "m", 1)
 	}
 	return r
 }

@@ -46,6 +46,17 @@ func TestValuesAreReadAsPeopleTypeThem(t *testing.T) {
 		"off": false, "False": false, "0": false}, map[string]string{"": "give", "2": "give"})
 }
 
+func TestTheUnitMIsClearOnlyBesideYearsOrBeforeDays(t *testing.T) {
+	for text, inMonths := range map[string]string{"30m": "30mo", "6 m": "6 mo", "2h30m": "2h30mo", "1m2h": "1mo2h",
+		"1d30m": "1d30mo", "1m5min": "1mo5min"} {
+		require.True(t, IsUnclearAge(text), text)
+		require.Equal(t, inMonths, SpellOutM(text, "mo"))
+	}
+	for _, text := range []string{"", "1y6m", "1m15d", "1y5m7d2h", "6mo", "30min", "6 months"} {
+		require.False(t, IsUnclearAge(text), text)
+	}
+}
+
 func TestEveryDurationOfGoKeepsItsMeaning(t *testing.T) {
 	testkit.Check(t, 500, func(t *rapid.T) {
 		text := rapid.StringMatching(`[-+]?(\d{1,5}(\.\d{0,2})?(ns|us|µs|ms|s|m|h)){1,4}`).Draw(t, "text")

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -102,7 +103,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	}
 	var sum big.Int
 	for i, t := range all {
-		if t.bare && (i > 0 && all[i-1].unit == year || i+1 < len(all) && all[i+1].unit >= day) { // 1y6m, 1m15d
+		if t.bare && isAmongMonths(all, i) {
 			return 0, errAmbiguous
 		}
 		n, _ := t.in(time.Nanosecond)
@@ -114,10 +115,16 @@ func ParseDuration(text string) (time.Duration, error) {
 	return time.Duration(sum.Int64()), nil
 }
 
+// isAmongMonths reports whether a term is where months are written: 1y6m, 1m15d.
+func isAmongMonths(all []term, i int) bool {
+	return i > 0 && all[i-1].unit == year || i+1 < len(all) && all[i+1].unit >= day
+}
+
 // Age is a length of time in calendar units.
 type Age struct{ Years, Months, Days, Hours, Minutes int }
 
-// ParseAge parses the units of ParseDuration, but "m" is months, as in restic's 1y5m7d2h. An age has whole minutes.
+// ParseAge parses the units of ParseDuration, but "m" is months, as in restic's 1y5m7d2h and in stored policies. An age
+// has whole minutes. For a text that a person has written, see IsUnclearAge.
 func ParseAge(text string) (a Age, err error) {
 	const most = 999_999
 	all, err := terms(text, "month", errAge)
@@ -153,14 +160,25 @@ func ParseAge(text string) (a Age, err error) {
 	return a, nil
 }
 
+// IsUnclearAge reports whether an age has an "m" that may be meant as minutes: 30m or 2h30m, but not 1y6m.
+func IsUnclearAge(text string) bool {
+	all, _ := terms(text, "month", errAge)
+	for i, t := range all {
+		if t.bare && !isAmongMonths(all, i) {
+			return true
+		}
+	}
+	return false
+}
+
+// SpellOutM returns a time with another name for each unit "m".
+func SpellOutM(text, unit string) string {
+	return regexp.MustCompile(`([\d.] *)m([^a-zA-Z]|$)`).ReplaceAllString(text, "${1}"+unit+"$2")
+}
+
 // SpellDuration returns a duration that has the unit "m" in words: "1 hour 30 minutes". Otherwise it returns "".
-func SpellDuration(text string) string { return spell(text, "minute") }
-
-// SpellAge is SpellDuration for an age: "1 year 6 months".
-func SpellAge(text string) string { return spell(text, "month") }
-
-func spell(text, m string) string {
-	all, err := terms(text, m, errDuration)
+func SpellDuration(text string) string {
+	all, err := terms(text, "minute", errDuration)
 	if err != nil || !slices.ContainsFunc(all, func(t term) bool { return t.bare }) {
 		return ""
 	}

@@ -11,9 +11,6 @@ import (
 	"zodbrepl/internal/text/units"
 )
 
-// InMonths ends the description of an option whose value is an age.
-const InMonths = "; m is months"
-
 func TimeFlag(to *time.Duration, name string, value time.Duration, usage string) cli.Flag {
 	*to = value
 	return &cli.GenericFlag{Value: parsed[time.Duration]{to, units.ParseDuration}, Name: name,

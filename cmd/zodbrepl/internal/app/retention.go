@@ -1,6 +1,8 @@
 package app
 
 import (
+	"cmp"
+
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
@@ -31,7 +33,7 @@ func (o *RetentionOptions) KeepFlags() []cli.Flag {
 		word(&o.keep.Monthly, "monthly", "one recovery point a month for `N` months"),
 		word(&o.keep.Yearly, "yearly", "one recovery point a year for `N` years"),
 		OptionalFlag(&o.keepWithin, "keep-within",
-			"keep all recovery points within `AGE` of the newest: 14d, 2w, 1y6mo"+InMonths),
+			"keep all recovery points within `AGE` of the newest: 14d, 2w, 1y6mo"),
 		BoolFlag(&o.cutChains, "cut-chains",
 			"also remove the deltas after the last retained recovery point of a chain"),
 	}
@@ -40,12 +42,14 @@ func (o *RetentionOptions) KeepFlags() []cli.Flag {
 // QuarantineFlag is the flag for the files in quarantine.
 func (o *RetentionOptions) QuarantineFlag() cli.Flag {
 	return OptionalFlag(&o.quarantineAge, "quarantine-age",
-		"also remove files that have been in quarantine for `AGE`: 90d"+InMonths+". By default they are kept")
+		"also remove files that have been in quarantine for `AGE`: 90d. By default they are kept")
 }
 
 // Retention parses the options.
 func (o *RetentionOptions) Retention() (r site.Retention, err error) {
 	r = site.Retention{Keep: o.keep, CutChains: o.cutChains}
+	r.Unclear = cmp.Or(unclearAge("keep-within", o.keepWithin.Text),
+		unclearAge("quarantine-age", o.quarantineAge.Text))
 	if o.keepWithin.Given {
 		r.Keep.Within, err = retention.ParseAge(o.keepWithin.Text)
 	}

@@ -109,7 +109,7 @@ var plainSettings = []Setting{
 	{"log-level", nil},
 }
 
-// The settings in which the unit m is months, and minutes.
+// The settings that are ages, and durations.
 const (
 	AgeSettings = "full-every max-drill-age max-verify-age max-audit-age max-copy-verify-age " +
 		"min-free-for keep-within quarantine-age"

@@ -11,6 +11,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/internal/sys/timezone"
+	"zodbrepl/internal/text/units"
 )
 
 // policyChooser decides the retention, the pruning and the time zone from what the targets have.
@@ -137,7 +138,12 @@ func lineOfRules(rules []siterecord.Rule) string {
 }
 
 func haveSameRules(a, b []siterecord.Rule) bool {
-	return len(a) == len(b) && !slices.ContainsFunc(a, func(r siterecord.Rule) bool { return !slices.Contains(b, r) })
+	isMissing := func(r siterecord.Rule) bool {
+		return !slices.ContainsFunc(b, func(other siterecord.Rule) bool {
+			return r.Name == other.Name && units.SpellOutM(r.Value, "mo") == units.SpellOutM(other.Value, "mo")
+		})
+	}
+	return len(a) == len(b) && !slices.ContainsFunc(a, isMissing)
 }
 
 func rulesOf(st config.Storage) (rules []siterecord.Rule) {

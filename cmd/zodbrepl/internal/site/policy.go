@@ -18,6 +18,8 @@ type Retention struct {
 	QuarantineAge retention.Age
 	PrunesTargets bool
 	TimeZone      string // in which the site's days begin; "": it is not set
+	// Unclear is the refusal of an age that could be minutes or months. It counts as months, which retain more.
+	Unclear error
 }
 
 // Retention returns the settings as they are now. A service must not prune by a policy that has since been raised.
