@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"syscall"
 
 	"github.com/urfave/cli/v2"
@@ -97,7 +96,7 @@ func runInspect(ctx context.Context, o *inspectOptions, out *ui.Console) error {
 		in.Limit = tailCount
 	}
 	var err error
-	if in.From, in.To, err = o.bounds(ctx, out.Logger()); err != nil {
+	if in.From, in.To, err = o.bounds(ctx); err != nil {
 		return err
 	}
 	for _, s := range o.oids {
@@ -125,11 +124,11 @@ func runInspect(ctx context.Context, o *inspectOptions, out *ui.Console) error {
 }
 
 // bounds returns the first and the last tid that --from and --to select.
-func (o *inspectOptions) bounds(ctx context.Context, log *slog.Logger) (from, to filestorage.TID, err error) {
+func (o *inspectOptions) bounds(ctx context.Context) (from, to filestorage.TID, err error) {
 	now := app.HostNow(ctx)
 	if to = ^to; o.since != "" {
 		var v moment.Value
-		v, err = app.ParseStart("--from", o.since, now, log)
+		v, err = moment.ParseStart(o.since, now)
 		from, _ = v.Span()
 		if err == nil && v.Before {
 			err = fault.New(fault.Usage, "inspect: --from does not take before:").
@@ -139,7 +138,7 @@ func (o *inspectOptions) bounds(ctx context.Context, log *slog.Logger) (from, to
 	if err != nil || o.until == "" {
 		return from, to, err
 	}
-	v, err := app.ParseEnd("--to", o.until, from, now, log)
+	v, err := app.ParseEnd("--to", o.until, from, now)
 	_, to = v.Span()
 	return from, to, err
 }

@@ -54,6 +54,9 @@ func (q *inquiry) withoutBackups(ctx context.Context, v moment.Value, err error)
 	if q.at != "" {
 		at = catalog.MomentOf(v)
 	}
+	if requireInData(ctx, q.request.Data, at) != nil {
+		return err
+	}
 	live := q.ask(nil, at)
 	if errors.Is(live, fault.Gap) || q.prefersBackups && errors.Is(live, timeline.ErrNotFound) {
 		return err
@@ -62,6 +65,20 @@ func (q *inquiry) withoutBackups(ctx context.Context, v moment.Value, err error)
 		q.request.Log.Warn("the backups cannot be used: using only Data.fs", "err", err)
 	}
 	return live
+}
+
+// requireInData returns an error if a moment was given by a tid that a Data.fs is known not to have.
+func requireInData(ctx context.Context, data string, at catalog.Moment) error {
+	tid := at.TID
+	if at.BeforeTID {
+		tid++
+	} else if !at.Named {
+		return nil
+	}
+	if _, has, err := copysearch.FindInData(ctx, data, tid); has || err != nil { // the question reports damage
+		return nil
+	}
+	return catalog.NoSuchTransaction(data, tid)
 }
 
 // inFile asks --data, with a repository only for its blobs. If it is the saved end of a Data.fs whose beginning this
@@ -78,6 +95,11 @@ func (q *inquiry) inFile(ctx context.Context) error {
 		return err
 	}
 	saved := timeline.SavedAt(q.Data)
+	if saved == nil || !saved.IsEnd {
+		if err := requireInData(ctx, q.Data, at); err != nil {
+			return err
+		}
+	}
 	if q.IsRepositoryTyped && (saved == nil || !saved.IsEnd) {
 		store, err := q.OpenUnsealed(q.Repository, q.request.Log)
 		if err != nil {

@@ -153,13 +153,19 @@ func readPoint(ctx context.Context, out *ui.Console, all ...*inPlace) (*moment.V
 			return nil, nil
 		}
 		at, err := all[0].ReadMoment(ctx, all[0].at, out)
+		if err == nil && !at.Before && app.IsFuture(at.End.Add(-time.Minute), app.HostNow(ctx)) {
+			err = fault.New(fault.Usage, "--at %q means the end of that day, which is still to come", all[0].at).
+				Keeping("nothing was changed").Remedy("give a time of day\nfor the state at the beginning of that "+
+				"day, give --at %s\nfor the newest backup, give --at latest", fault.Quote("before:"+all[0].at))
+		}
 		return &at, err
 	}
 
 	n := all[i].intent
 	out.Logger().Warn("continuing an interrupted recovery in place", "reason",
 		"it began at "+fault.Time(n.Begun)+", with the recovery point "+n.Exact)
-	at, err := app.ParseAt(ctx, n.Exact, out)
+	at, err := moment.Parse(n.Exact, app.HostNow(ctx)) // also if the clock has gone back
+	at.IsKnown = n.After != history.Name{}             // it was planned, and Data.fs may since have lost the tid
 	return &at, err
 }
 

@@ -49,7 +49,7 @@ func (p *inPlace) examineTargets(ctx context.Context) error {
 		return p.refuseTwoHistories(own)
 	}
 	p.intent.IsLatest = true
-	p.point = &moment.Value{TID: ahead.Last, Before: p.point.Before}
+	p.point = &moment.Value{TID: ahead.Last, Before: p.point.Before, IsKnown: true}
 	return nil
 }
 

@@ -177,10 +177,11 @@ func (d date) exists() bool {
 
 // wall returns the date and the time of day, as if they were in UTC. now completes the date: a recovery point is in
 // the past, so a missing day or year is the last one that fits.
-func (w written) wall(now time.Time) (wall time.Time, yesterday bool) {
+func (w written) wall(now time.Time) (wall time.Time, notYetToday bool) {
 	at := func(year, month, day int) time.Time {
 		return time.Date(year, time.Month(month), day, 0, 0, 0, 0, time.UTC).Add(w.clock)
 	}
+	today := at(now.Year(), int(now.Month()), now.Day())
 	switch {
 	case w.year != 0:
 		return at(w.year, w.month, w.day), false
@@ -189,7 +190,7 @@ func (w written) wall(now time.Time) (wall time.Time, yesterday bool) {
 		for !(date{year: year, month: w.month, day: w.day}).exists() || !hasCome(at(year, w.month, w.day), now) {
 			year--
 		}
-		return at(year, w.month, w.day), false
+		return at(year, w.month, w.day), year != now.Year() && at(now.Year(), w.month, w.day).Equal(today)
 	}
 	wall = at(now.Year(), int(now.Month()), now.Day()+w.day)
 	for w.weekday != 0 && (int(wall.Weekday())+1 != w.weekday || !hasCome(wall, now)) {
@@ -198,7 +199,7 @@ func (w written) wall(now time.Time) (wall time.Time, yesterday bool) {
 	if w.none && !hasCome(wall, now) {
 		return wall.Add(-day), true
 	}
-	return wall, false
+	return wall, w.day == 0 && w.weekday == int(today.Weekday())+1 && !wall.Equal(today)
 }
 
 // hasCome reports whether the clocks have shown a time already. They may have been set back since.

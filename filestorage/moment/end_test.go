@@ -2,11 +2,11 @@ package moment_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage/moment"
+	"zodbrepl/internal/fault"
 )
 
 func TestAnEndWithoutADateFollowsItsBeginning(t *testing.T) {
@@ -25,10 +25,9 @@ func TestAnEndWithoutADateFollowsItsBeginning(t *testing.T) {
 		v, err := moment.ParseEnd(c[1], from, now)
 		require.NoError(t, err, c)
 		require.Equal(t, c[2], v.String(), c)
-		require.False(t, v.Yesterday, c)
+		require.False(t, v.NotYetToday, c)
 	}
 	from, _, _ := parseSpan("2026-12-01 9:00", now)
-	v, err := moment.ParseEnd("9:00:00", from+1<<32, now.In(zone(t, "America/New_York")))
-	require.NoError(t, err)
-	require.Equal(t, 5*time.Hour, v.Local[0].Start.Sub(v.Start))
+	_, err := moment.ParseEnd("9:00:00", from+1<<32, now.In(zone(t, "America/New_York")))
+	require.Equal(t, "give one of them: 2026-12-02T09:00:00Z or 2026-12-02T09:00:00-05:00", fault.Next(err))
 }

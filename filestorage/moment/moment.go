@@ -2,7 +2,7 @@
 //
 // It never guesses. A text with two readings, such as 03/04/2026 or a time that the clocks of its zone have shown
 // twice, is an error that lists both. A time without a zone is in that of the site: see timezone.Site. If the site
-// has none, it is UTC, and its other readings are returned beside it. The stamp of a backup is always UTC.
+// has none, it is UTC on a host in UTC, and an error on any other. The stamp of a backup is always UTC.
 // Value.String returns a text that has the same meaning on every host and on every later day.
 package moment
 
@@ -31,16 +31,18 @@ type Value struct {
 	// Start and End are the first instant of a time, and the first one after it. They are in its zone.
 	Start, End time.Time
 
-	// Local are the readings of a time without a zone by the clocks of the host, if they differ from UTC.
-	Local []Value
-	// Yesterday reports that a time had no date, and is still to come today.
-	Yesterday bool
+	// IsKnown is set by a caller who knows that a transaction has had the tid.
+	IsKnown bool
+	// NotYetToday reports that the text also fits a time that is still to come today: it has no date, or today's
+	// weekday, or today's date without a year. The value is that of an earlier day.
+	NotYetToday bool
 	// Relative reports that the meaning of the text depends on the day or on the host.
 	Relative bool
 
-	isStart bool // of a period: the time means its Start
-	undated bool // a time of day alone
-	rounded bool // to microseconds, as ZODB prints the time of a tid
+	local   []Value // the readings of a time without a zone by the clocks of the host, if they differ from UTC
+	isStart bool    // of a period: the time means its Start
+	undated bool    // a time of day alone
+	rounded bool    // to microseconds, as ZODB prints the time of a tid
 }
 
 const (
@@ -53,7 +55,31 @@ const (
 var errNoForm = errors.New("neither a tid nor a time")
 
 // Parse parses a moment. The location of now is the zone of the host. An error is of kind Usage.
-func Parse(s string, now time.Time) (Value, error) { return parseAs(s, now, false) }
+func Parse(s string, now time.Time) (Value, error) {
+	v, err := parseAs(s, now, false)
+	return inOneZone(s, v, err)
+}
+
+// inOneZone turns a result whose zone is in doubt into an error.
+func inOneZone(s string, v Value, err error) (Value, error) {
+	if err != nil || len(v.local) == 0 {
+		return v, err
+	}
+	readings := append([]Value{v}, v.local...)
+	readings[0].local = nil
+	return Value{}, explain(s, &ambiguity{why: noZone, readings: readings})
+}
+
+const noZone = `it has no time zone, this host is not in UTC, and the setting "time-zone" is missing`
+
+// ZoneReadings returns the readings of a time that was refused only because it has no zone: first the one in UTC, then
+// those of this host. For any other error it returns nil.
+func ZoneReadings(err error) []Value {
+	if a, ok := errors.AsType[*ambiguity](err); ok && a.why == noZone {
+		return a.readings
+	}
+	return nil
+}
 
 func parseAs(s string, now time.Time, isStart bool) (Value, error) {
 	rest, before := cutPrefixFold(strings.TrimLeft(s, " \t"), beforePrefix)
@@ -76,11 +102,17 @@ func parseAs(s string, now time.Time, isStart bool) (Value, error) {
 }
 
 // ParseBound is Parse for a caller without a repository: it refuses a name and the newest moment.
-func ParseBound(s string, now time.Time) (Value, error) { return parseBound(s, now, false) }
+func ParseBound(s string, now time.Time) (Value, error) {
+	v, err := parseBound(s, now, false)
+	return inOneZone(s, v, err)
+}
 
 // ParseStart is ParseBound for the beginning of a period. The texts of the value, and those in an error, name the
 // beginning of a time instead of its end.
-func ParseStart(s string, now time.Time) (Value, error) { return parseBound(s, now, true) }
+func ParseStart(s string, now time.Time) (Value, error) {
+	v, err := parseBound(s, now, true)
+	return inOneZone(s, v, err)
+}
 
 func parseBound(s string, now time.Time, isStart bool) (Value, error) {
 	v, err := parseAs(s, now, isStart)
@@ -118,8 +150,8 @@ func parse(s string, now time.Time) (Value, error) {
 
 func (v *Value) setUse(before, isStart bool) {
 	v.Before, v.isStart = before, isStart
-	for i := range v.Local {
-		v.Local[i].setUse(before, isStart)
+	for i := range v.local {
+		v.local[i].setUse(before, isStart)
 	}
 }
 

@@ -90,7 +90,6 @@ func TestTimes(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, c.start, v.Start.UTC().Format("2006-01-02 15:04:05.999"), text)
 			require.Equal(t, c.length, v.End.Sub(v.Start), text)
-			require.Empty(t, v.Local, text)
 			first, _ := v.Span()
 			_, before, err := parseSpan("before:"+text, now)
 			require.NoError(t, err)
@@ -227,10 +226,11 @@ func TestAShellCommandDoesNotResembleAMoment(t *testing.T) {
 	}
 }
 
-func TestATimeWithoutAZoneIsUTCAndHasTheHostsReadingBesideIt(t *testing.T) {
+func TestATimeWithoutAZoneIsRefusedUnlessTheHostIsInUTC(t *testing.T) {
 	for _, c := range []struct{ host, text, want, local string }{
 		{"Europe/Berlin", "2026-12-25 19:31", "2026-12-25T19:31Z", "[2026-12-25T19:31+01:00]"},
-		{"Europe/Berlin", "before:2026-07-01-19-31", "before:2026-07-01T19:31Z", "[before:2026-07-01T19:31+02:00]"},
+		{"Europe/Berlin", "before:2026-07-01 19:31", "before:2026-07-01T19:31Z", "[before:2026-07-01T19:31+02:00]"},
+		{"Europe/Berlin", "2026-07-01-19-31", "2026-07-01T19:31Z", "[]"},
 		{"Europe/Berlin", "12:31", "2026-12-26T12:31Z", "[2026-12-27T12:31+01:00]"},
 		{"Europe/Berlin", "yesterday", "2026-12-26T23:59Z", "[2026-12-26T23:59+01:00]"},
 		{"Europe/Berlin", "2026-10-25 02:30", "2026-10-25T02:30Z", "[2026-10-25T02:30+02:00 2026-10-25T02:30+01:00]"},
@@ -243,9 +243,13 @@ func TestATimeWithoutAZoneIsUTCAndHasTheHostsReadingBesideIt(t *testing.T) {
 		{"Africa/Algiers", "2026-07-01 19:31 CET", "2026-07-01T19:31+01:00", "[]"},
 	} {
 		v, err := moment.Parse(c.text, now.In(zone(t, c.host)))
+		if c.local != "[]" {
+			require.ErrorIs(t, err, fault.Usage, c.text)
+			require.Equal(t, "["+c.want+" "+c.local[1:], fmt.Sprint(moment.ZoneReadings(err)), c.text)
+			continue
+		}
 		require.NoError(t, err)
 		require.Equal(t, c.want, v.String(), c.text)
-		require.Equal(t, c.local, fmt.Sprint(v.Local), c.text)
 	}
 }
 
@@ -286,7 +290,6 @@ func TestWhatIsPrintedParsesBack(t *testing.T) {
 func requireRepeatable(t require.TestingT, v moment.Value) {
 	again, err := moment.Parse(v.String(), now.AddDate(3, 1, 1).In(zone(t, "America/St_Johns")))
 	require.NoError(t, err)
-	require.Empty(t, again.Local)
 	require.Equal(t, v.Name, again.Name)
 	if v.HasTIDs() {
 		_, want := v.Span()

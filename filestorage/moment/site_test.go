@@ -33,7 +33,6 @@ func TestATimeWithoutAZoneIsInThatOfTheSite(t *testing.T) {
 		v, err := moment.Parse(text, now.In(zone(t, "Asia/Tokyo")))
 		require.NoError(t, err, text)
 		require.Equal(t, want, v.String(), text)
-		require.Empty(t, v.Local, "nobody is asked about %s", text)
 	}
 }
 
@@ -65,11 +64,9 @@ func TestAnUnknownZoneOfTheSiteIsNotUTC(t *testing.T) {
 }
 
 func TestTheTextsForTheStartOfAPeriodKeepItsBeginning(t *testing.T) {
-	v, err := moment.ParseStart("2026-03-06", now.In(zone(t, "Europe/Berlin")))
-	require.NoError(t, err)
-	require.Equal(t, "2026-03-06T00:00Z", v.String())
-	require.Equal(t, "2026-03-06T00:00+01:00", v.Local[0].String())
-	require.Equal(t, "from 2026-03-06 00:00 UTC", v.Reading(time.UTC))
+	_, err := moment.ParseStart("2026-03-06", now.In(zone(t, "Europe/Berlin")))
+	require.Equal(t, "give one of them: 2026-03-06T00:00Z or 2026-03-06T00:00+01:00", fault.Next(err))
+	require.ErrorContains(t, err, "from 2026-03-06 00:00 UTC")
 
 	_, err = moment.ParseStart("03/04/2026", now)
 	require.Equal(t, "give one of them: 2026-03-04T00:00Z or 2026-04-03T00:00Z", fault.Next(err))

@@ -90,11 +90,11 @@ func (w written) withoutZone(now time.Time) (Value, error) {
 	site, err := timezone.Site()
 	utc, _ := w.in(time.UTC, now)
 	switch {
+	case w.isStamp:
+		return utc[0], nil
 	case site == nil && err == nil:
 		local, _ := w.in(now.Location(), now)
-		utc[0].Local = slices.DeleteFunc(local, utc[0].isSame)
-		return utc[0], nil
-	case w.isStamp:
+		utc[0].local = slices.DeleteFunc(local, utc[0].isSame)
 		return utc[0], nil
 	case err != nil:
 		return Value{}, &mistake{"it has no zone, and that of the site is not known: " + fault.Line(err),
@@ -193,8 +193,8 @@ const (
 
 // in returns the readings of w in a zone: one, or two and the reason.
 func (w written) in(zone *time.Location, now time.Time) (readings []Value, why string) {
-	wall, yesterday := w.wall(now.In(zone))
-	v := Value{Yesterday: yesterday, Relative: w.year == 0, undated: w.none, rounded: w.rounded}
+	wall, notYetToday := w.wall(now.In(zone))
+	v := Value{NotYetToday: notYetToday, Relative: w.year == 0, undated: w.none, rounded: w.rounded}
 	if w.length == day { // it is whole, whatever the clocks did
 		v.Start, v.End = firstInstant(wall, zone), firstInstant(wall.Add(day), zone)
 		return []Value{v}, ""

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog/readonce"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -137,8 +138,43 @@ func (p *Plan) findExact(ctx context.Context) error {
 	return p.NoSuchTransaction()
 }
 
+// ErrNoSuchTransaction is the ErrMomentMissing of a repository that has the time of a tid, but no transaction with it.
+var ErrNoSuchTransaction = fmt.Errorf("no transaction has the tid: %w", ErrMomentMissing)
+
 // NoSuchTransaction returns the error of an exact moment that is not there.
-func (p *Plan) NoSuchTransaction() error {
-	return fault.New(ErrMomentMissing, "%s does not have %s", p.Source(), p.At).Keeping("nothing was written").
-		Remedy("to recover up to the last earlier transaction, give --at %s", p.At.TID)
+func (p *Plan) NoSuchTransaction() error { return NoSuchTransaction(p.Source().String(), p.At.TID) }
+
+// NoSuchTransaction returns the error of a tid that a repository or a Data.fs does not have.
+func NoSuchTransaction(where string, tid filestorage.TID) error {
+	return fault.New(ErrNoSuchTransaction, "%s does not have %s", where, MomentAt(tid)).Keeping("nothing was written").
+		Remedy("check the tid\nfor the last state before its time, give --at %s",
+			tid.Time().UTC().Format("2006-01-02T15:04:05.000000000Z"))
+}
+
+// RequireTransaction returns an error unless a repository has a transaction. Unlike Locate, it also reads a large
+// increment to find out. Damage is left to the recovery.
+func RequireTransaction(ctx context.Context, src backend.Source, tid filestorage.TID) error {
+	c, err := Read(ctx, src, Options{})
+	if err != nil {
+		return err
+	}
+	p, err := c.Plan(ctx, Request{At: Moment{TID: tid, Time: tid.Time(), Named: true, Exact: true}})
+	if err != nil || !p.Unproven {
+		return err
+	}
+
+	for _, inc := range slices.Backward(p.Increments) {
+		if s, err := p.SpanOf(ctx, inc); err != nil || s.First == tid || s.Last == tid {
+			return ctx.Err()
+		} else if s.First == 0 || s.First > tid {
+			continue
+		}
+		readonce.Expect(p.Source(), inc) // the recovery reads it too
+		has, err := Fold(ctx, p.Repo, inc, PastDamage(hasTID(func(t filestorage.TID) bool { return t == tid })))
+		if has || err != nil {
+			return ctx.Err()
+		}
+		break
+	}
+	return p.NoSuchTransaction()
 }

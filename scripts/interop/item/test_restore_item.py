@@ -359,7 +359,8 @@ class Restoring(Case):
         at = delete(page)
         pack()
 
-        self.assertIn(f"not restored: any change of /Plone{page} after", self.restore(page, "--at", at, code=6))
+        self.assert_refused("cannot open the state", page, "--at", at)
+        self.assertIn(f"note: any change of /Plone{page} after", self.restore(page, "--at", "now"))
         self.assertEqual("page", site.request("GET", page)["title"])
 
         backup()

@@ -5,10 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +16,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/moment"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/internal/text/plain"
@@ -26,7 +25,7 @@ import (
 // AtFlag returns the option --at. withoutIt completes the sentence "Without it, ...".
 func AtFlag(p *string, withoutIt string) cli.Flag {
 	return TextFlag(p, "at", "", "the `MOMENT`: a tid; a time such as \"2024-03-01 10:30 CET\", \"yesterday 14:00\" "+
-		"or \"2 hours ago\", by default in time-zone or UTC; name:NAME; latest; or before:MOMENT. "+
+		"or \"2 hours ago\", by default in time-zone; name:NAME; latest; or before:MOMENT. "+
 		"Without it, "+withoutIt)
 }
 
@@ -52,28 +51,47 @@ func (c *Common) ReadMoment(ctx context.Context, at string, out *ui.Console) (mo
 			m.value, m.err = ParseAt(ctx, at, out)
 		}
 	})
-	if v := m.value; m.err == nil && (v.Relative || len(v.Local) > 0) {
+	if v := m.value; m.err == nil && v.Relative {
 		c.ExactAt = v.String()
 	}
 	return m.value, m.err
 }
 
-// ParseAt parses a value of --at. If its zone is in doubt, ParseAt asks a person, or else logs a warning.
+// ParseAt parses a value of --at. If its zone is in doubt, ParseAt asks a person, or else refuses it. It also refuses
+// a time that is still to come, which is often one of another zone.
 func ParseAt(ctx context.Context, at string, out *ui.Console) (v moment.Value, err error) {
 	now := HostNow(ctx)
 	v, err = moment.Parse(at, now)
+	if readings := moment.ZoneReadings(err); readings != nil && mayAsk(out) {
+		v, err = askZone(ctx, at, readings, &plain.Writer{W: withoutHead(out.Stdout)})
+	}
 	switch {
 	case err != nil:
 		return v, err
-	case len(v.Local) > 0 && mayAsk(out):
-		return askZone(ctx, at, v, &plain.Writer{W: withoutHead(out.Stdout)})
+	case IsFuture(v.Start, now):
+		return v, stillToCome("--at", at, now).Remedy("%s\nfor the newest recovery point, give --at latest", checkZone)
 	}
-	warnOfReadings(out.Logger(), "--at", v)
-	if zone := timezone.SiteOr(nil); zone != nil && v.Start.After(now) {
-		out.Logger().Warn("that time is still to come, so it selects the newest recovery point",
-			"reason", "--at means "+v.Reading(zone))
+	return v, refuseEarlierDay("--at", at, v, now)
+}
+
+// IsFuture reports whether a time is still to come by more than the clocks of two hosts differ.
+func IsFuture(t, now time.Time) bool { return t.Sub(now) > time.Minute }
+
+const checkZone = "check the time and its zone, and the clock of this host"
+
+func stillToCome(option, text string, now time.Time) *fault.Error {
+	now = now.In(timezone.SiteOr(now.Location()))
+	return fault.New(fault.Usage, "%s %q is still to come: it is now %s", option, text,
+		now.Format("2006-01-02 15:04:05 MST")).Keeping("nothing was written")
+}
+
+// refuseEarlierDay returns an error if a time would be that of an earlier day only because it has not come today.
+func refuseEarlierDay(option, text string, v moment.Value, now time.Time) error {
+	if !v.NotYetToday {
+		return nil
 	}
-	return v, nil
+	return stillToCome(option, text, now).Remedy("%s\nif you mean %s, give %s %s", checkZone,
+		v.Start.Format("Monday, 2 January 2006"), option, v.String())
 }
 
 // mayAsk reports whether a person can answer a question. A job in the background would be stopped by reading.
@@ -93,37 +111,18 @@ func withoutHead(w io.Writer) io.Writer {
 	return w
 }
 
-// warnOfReadings logs how a time was read, if a person may have meant another one.
-func warnOfReadings(log *slog.Logger, option string, v moment.Value) {
-	var others, values []string
-	for _, local := range v.Local {
-		others, values = append(others, local.Reading(time.UTC)), append(values, option+" "+local.String())
-	}
-	switch {
-	case others != nil:
-		log.Warn("a time without a zone is UTC, and this host is in another zone",
-			"reason", fmt.Sprintf("%s means %s, not %s", option, v.Reading(time.Local), strings.Join(others, " or ")),
-			"next", fmt.Sprintf("for the time of this host, give %s; for UTC without this warning, %s %s",
-				strings.Join(values, " or "), option, v))
-	case v.Yesterday:
-		log.Warn("that time is still to come today, so it is one of yesterday",
-			"reason", fmt.Sprintf("%s means %s", option, v.Reading(time.Local)))
-	}
-}
-
 // askZone lets a person choose a reading of a time without a zone. There is no default: Enter is typed too easily.
-func askZone(ctx context.Context, text string, utc moment.Value, w io.Writer) (moment.Value, error) {
-	readings := append([]moment.Value{utc}, utc.Local...)
+func askZone(ctx context.Context, text string, readings []moment.Value, w io.Writer) (moment.Value, error) {
 	plain.Fprintf(w, "%q has no time zone, and this host is not in UTC. It may mean:\n", text)
-	plain.Fprintf(w, "%4d  %s\n", 1, utc.Reading(time.Local))
-	for i, v := range utc.Local {
+	plain.Fprintf(w, "%4d  %s\n", 1, readings[0].Reading(time.Local))
+	for i, v := range readings[1:] {
 		plain.Fprintf(w, "%4d  %s, the time of this host\n", i+2, v.Reading(time.UTC))
 	}
 	for in := bufio.NewReader(os.Stdin); ; {
 		answer, err := ui.ReadLine(ctx, in, w, "Which time do you mean? Type its number:",
-			fmt.Sprintf("give the time with its zone: --at %s or --at %s", utc, utc.Local[0]))
+			fmt.Sprintf("give the time with its zone: --at %s or --at %s", readings[0], readings[1]))
 		if err != nil {
-			return utc, err
+			return moment.Value{}, err
 		}
 		if i, err := strconv.Atoi(answer); err == nil && i >= 1 && i <= len(readings) {
 			v := readings[i-1]
@@ -133,21 +132,12 @@ func askZone(ctx context.Context, text string, utc moment.Value, w io.Writer) (m
 	}
 }
 
-// ParseStart parses the value of an option that takes the tid or the time at which a period begins.
-func ParseStart(option, text string, now time.Time, log *slog.Logger) (moment.Value, error) {
-	v, err := moment.ParseStart(text, now)
-	if err == nil {
-		warnOfReadings(log, option, v)
-	}
-	return v, err
-}
-
 // ParseEnd parses the value of an option that takes the tid or the time at which a period ends. from is the beginning
 // of the period, or 0.
-func ParseEnd(option, text string, from filestorage.TID, now time.Time, log *slog.Logger) (moment.Value, error) {
+func ParseEnd(option, text string, from filestorage.TID, now time.Time) (moment.Value, error) {
 	v, err := moment.ParseEnd(text, from, now)
-	if err == nil {
-		warnOfReadings(log, option, v)
+	if err != nil {
+		return v, err
 	}
-	return v, err
+	return v, refuseEarlierDay(option, text, v, now)
 }

@@ -43,7 +43,7 @@ func splitsMoment(option phrase, after []phrase) bool {
 			break
 		}
 		value += " " + p.words[0]
-		if _, err := moment.Parse(value, time.Now()); err == nil {
+		if _, err := moment.Parse(value, time.Now()); err == nil || moment.ZoneReadings(err) != nil {
 			return true
 		}
 	}

@@ -14,8 +14,7 @@ import (
 
 func (c *Common) TimeZoneFlag() cli.Flag {
 	return TextFlag(&c.TimeZone, "time-zone", "",
-		"the site's `ZONE`, such as Europe/Berlin: for times without a zone, results and the status page; "+
-			"by default UTC")
+		"the site's `ZONE`, such as Europe/Berlin: for times without a zone, results and the status page")
 }
 
 // siteZone returns the zone of the option, the environment or the configuration, and nil if none has one. A path on

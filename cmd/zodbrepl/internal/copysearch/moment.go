@@ -33,12 +33,18 @@ func WithMoment(ctx context.Context, c *app.Common, at string, out *ui.Console,
 // WithValue is WithMoment for a value that is already parsed.
 func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Console,
 	do func(source backend.Place, at catalog.Moment) error) error {
+	return WithValueAndData(ctx, c, v, "", out, do)
+}
+
+// WithValueAndData is WithValue for a caller that also reads a Data.fs, which may have a tid that is not backed up yet.
+func WithValueAndData(ctx context.Context, c *app.Common, v moment.Value, data string, out *ui.Console,
+	do func(source backend.Place, at catalog.Moment) error) error {
 	s, err := newSearch(ctx, c, out.Logger())
 	if err != nil {
 		return err
 	}
 	defer s.own.Close()
-	s.do = do
+	s.do = requiringTransaction(ctx, data, do)
 	if v.Latest && !v.Before {
 		return s.newest(ctx, s.read)
 	}
@@ -57,8 +63,7 @@ func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Conso
 		return err
 	}
 	at := catalog.MomentOf(v)
-	// A recovery to a tid that the repository does not have succeeds, with an earlier state. So a copy that has the
-	// transaction comes first, and for a name nothing else will do. A tid may also be outside the history.
+	// A tid or a name needs a copy that has the transaction. A tid may also be outside the history.
 	if v.Name != "" || v.TID != 0 && !v.Latest {
 		err := s.run(ctx, at, v.TID)
 		if v.Name != "" || s.isChosen || !isMissing(err) {
@@ -67,7 +72,7 @@ func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Conso
 		if isFound, err := s.inBranch(ctx, at, v.TID); isFound {
 			return err
 		}
-		s.warnOfUnknown()
+		return s.withoutTransaction(ctx, v, data, err)
 	}
 	return s.run(ctx, at, 0)
 }
@@ -169,7 +174,7 @@ func locate(ctx context.Context, src backend.Source, at catalog.Moment, tid file
 	catalog.Location, error) {
 	l, err := catalog.Locate(ctx, src, at)
 	if err == nil && tid != 0 && tid != at.TID {
-		_, err = catalog.Locate(ctx, src, catalog.Moment{TID: tid, Time: tid.Time(), Named: true, Exact: true})
+		err = catalog.RequireTransaction(ctx, src, tid)
 		l.Ends = false
 	}
 	return l, err
