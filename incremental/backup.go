@@ -210,6 +210,7 @@ func (r *run) save(ctx context.Context, seen observation, isSuspect bool) (done 
 		done.Due = r.findDue(ctx, *at.last.Entry)
 	}
 	r.blobs.Examine(ctx, blobcopy.Backup{Last: *at.last, Epoch: at.head.Epoch, Held: at.held, Source: seen.id})
+	done.LeftOut = r.blobs.FindLeftOut(ctx, *at.last)
 	r.dir.Remember(ctx)
 	if r.KillOld && done.prev == nil {
 		err = r.killOld(ctx, *at.last, done)

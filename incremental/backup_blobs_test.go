@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -586,11 +585,11 @@ func TestABackupWithBlobsMayDieAnywhere(t *testing.T) {
 	}
 }
 
-func TestBlobsThatAreNotBackedUpAreMentioned(t *testing.T) {
+func TestBlobsThatAreNotBackedUpAreReported(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*blobWorld, *BackupOptions)
-		warned bool
+		fails  bool
 	}{
 		{"without a blob directory", func(*blobWorld, *BackupOptions) {}, true},
 		{"with --no-blobs", func(_ *blobWorld, o *BackupOptions) { o.Blobs.None = true }, false},
@@ -599,18 +598,14 @@ func TestBlobsThatAreNotBackedUpAreMentioned(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := newBlobWorld(t)
 			w.commit(5)
-			var log bytes.Buffer
-			w.backup(func(o *BackupOptions) {
-				c.change(w, o)
-				o.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-			})
-			require.Equal(t, c.warned, strings.Contains(log.String(), "--blobs"), log.String())
+			res := w.backup(func(o *BackupOptions) { c.change(w, o) })
+			require.Equal(t, c.fails, res.LeftOut != nil, res.LeftOut)
 		})
 	}
 }
 
 // Blobs may be left out long before a backup names new ones, and by repozo.
-func TestBlobsThatAreLeftOutAreMentionedOnceInEachRun(t *testing.T) {
+func TestBlobsThatAreLeftOutAreReportedByEachRun(t *testing.T) {
 	for name, begin := range map[string]func(*blobWorld){
 		"they were backed up before": func(w *blobWorld) {
 			w.backup(w.blobs)
@@ -629,15 +624,8 @@ func TestBlobsThatAreLeftOutAreMentionedOnceInEachRun(t *testing.T) {
 			w.commit(5, 6)
 			begin(w)
 			for _, action := range []string{"left out", "still left out"} {
-				var log bytes.Buffer
-				told := new(sync.Once)
-				leave := func(o *BackupOptions) {
-					o.Blobs.Told = told
-					o.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
-				}
-				w.backup(leave)
-				w.backup(leave, full)
-				require.Equal(t, 1, strings.Count(log.String(), "they are not backed up"), "%s: %s", action, &log)
+				require.ErrorIs(t, w.backup().LeftOut, fault.Gap, action)
+				require.ErrorIs(t, w.backup(full).LeftOut, fault.Gap, action)
 				require.NotZero(t, findingIn(t, w.repo, finding.BlobsLeftOut))
 				w.grow(1)
 			}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"path/filepath"
-	"sync"
 	"time"
 
 	"zodbrepl/filestorage"
@@ -98,6 +97,9 @@ type BackupResult struct {
 	// Damage is the error of a backup that has saved what it could: Data.fs is damaged, or the
 	// server commits into another file.
 	Damage error `json:"-"`
+	// LeftOut is the error of a backup that has stored the transactions without their blobs, for want of a blob
+	// directory. Unlike Damage, it is no reason to put off a shipment, a full backup or a prune.
+	LeftOut error `json:"-"`
 	// Due is a full that the FullPolicy asks for now. Ship what there is, then make it with another Backup.
 	Due DueFull `json:"-"`
 }
@@ -139,9 +141,6 @@ func (r *run) prepare(ctx context.Context) error {
 	}
 	if err := blobcopy.Options(r.Blobs).Check(); err != nil { // a wrong path must not wait for the next blob
 		return err
-	}
-	if r.Blobs.Told == nil {
-		r.Blobs.Told = new(sync.Once)
 	}
 	r.Log, r.Version = cmp.Or(r.Log, slog.New(slog.DiscardHandler)), cmp.Or(r.Version, "unknown")
 	if r.Progress == nil {

@@ -417,20 +417,20 @@ func TestABlobDirectoryThatCannotBeWrittenKeepsTheOutput(t *testing.T) {
 	s.exact()
 }
 
-func TestADataFSWithoutItsBlobsIsReported(t *testing.T) {
+func TestADataFSWithoutItsBlobsIsRefused(t *testing.T) {
 	s := newBlobSite(t)
 	s.Commit(1)
 	s.Backup()
-	for _, c := range []struct{ none, warns bool }{{false, false}, {false, true}, {true, false}} {
-		if c.none || c.warns {
+	for _, c := range []struct{ none, fails bool }{{false, false}, {false, true}, {true, false}} {
+		if c.none || c.fails {
 			s.commit(5001)
 			s.backup()
 		}
-		log := &restoretest.Records{}
-		_, err := s.recover(func(o *restore.RecoverOptions) {
-			o.Blobs, o.Log = restore.BlobOptions{None: c.none}, slog.New(log)
-		})
-		require.NoError(t, err)
-		require.Equal(t, c.warns, log.Count("--no-blobs") == 1)
+		_, err := s.recover(func(o *restore.RecoverOptions) { o.Blobs = restore.BlobOptions{None: c.none} })
+		if c.fails {
+			require.ErrorIs(t, err, fault.Usage)
+		} else {
+			require.NoError(t, err)
+		}
 	}
 }

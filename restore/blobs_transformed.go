@@ -42,12 +42,7 @@ func (r *recovery) evidence(ctx context.Context) blob.Evidence {
 func (r *recovery) warnOfTransformed(ctx context.Context) {
 	listsBlobs := func(inc repository.Increment) bool { n, _ := inc.BlobCount(); return n > 0 }
 	switch {
-	case !r.named.Transformed() || r.Blobs.None:
-	case r.Blobs.Directory == "":
-		if r.named.Len() == 0 { // else bringBlobs warns
-			r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and no blob is recovered; "+
-				"give its blob directory with --blobs, or --no-blobs if it needs none", "data", r.Output)
-		}
+	case !r.named.Transformed():
 	case slices.ContainsFunc(r.chain, listsBlobs):
 	case !r.hasLists(ctx):
 		r.Log.Warn("the Data.fs has transformed records, which may refer to blobs, and the repository lists none; "+

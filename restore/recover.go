@@ -95,8 +95,9 @@ type RecoverResult struct {
 //
 // The error is of kind Gap when the repository does not hold the moment, Corrupt when an increment is damaged, Busy
 // when a server holds the lock of the output, Refused when the output is a standby, and Diverged when it has committed
-// transactions that the repository does not have. In these cases the output is unchanged. The error is also Corrupt,
-// after the output was written, if the backup was made of a damaged Data.fs.
+// transactions that the repository does not have. It is Usage when blobs would be left out unasked. In these cases the
+// output is unchanged. The error is also Corrupt, after the output was written, if the backup was made of a damaged
+// Data.fs.
 //
 // The blobs that the moment names are in the blob directory before the output names them. Only then those that the
 // output does not name any more are moved out, or removed with such an earlier recovery. So the output has all its
@@ -147,6 +148,9 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 	}
 	r.res.BlobDirectory, r.res.Repository = o.Blobs.Directory, o.Source.String()
 	if err := r.choose(ctx); err != nil {
+		return err
+	}
+	if err := refuseListedBlobs(ctx, r); err != nil {
 		return err
 	}
 	if r.drill != nil {

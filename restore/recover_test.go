@@ -66,7 +66,8 @@ func TestEveryTransactionOfRealFilesIsRecovered(t *testing.T) {
 				}
 				out := filepath.Join(t.TempDir(), "Data.fs")
 				at := restoretest.Moment(t, txn.TID.Time().Format("2006-01-02T15:04:05.000000000Z07:00"))
-				res, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo, Output: out, At: at})
+				res, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo, Output: out, At: at,
+					Blobs: restore.BlobOptions{None: true}})
 				require.NoError(t, err)
 				require.Equal(t, txn.TID, res.LastTID)
 				require.Equal(t, txn.TID.Time(), res.LastTime)

@@ -42,7 +42,8 @@ func (s *blobSite) secondHost() secondHost {
 func (h secondHost) promote() secondHost {
 	s := h.site
 	s.Tick()
-	_, err := standby.Watch(s.T.Context(), standby.WatchOptions{Source: h.repo, Data: h.data, Once: true, Now: s.Now})
+	_, err := standby.Watch(s.T.Context(), standby.WatchOptions{Source: h.repo, Data: h.data, Once: true, Now: s.Now,
+		Blobs: standby.BlobOptions{None: true}})
 	require.NoError(s.T, err)
 	_, err = standby.Promote(s.T.Context(), standby.PromoteOptions{Source: h.repo, Data: h.data, Now: s.Now,
 		Wait: restoretest.WaitLimit, BlobLimit: restoretest.WaitLimit})
@@ -287,7 +288,8 @@ func TestPacksDoNotHideARollbackByRecoverFromTheNextBackup(t *testing.T) {
 			first, data := s.G.LastTID(), s.G.Path()
 			s.commitToSpare()
 			require.NoError(t, s.G.Close())
-			o := restore.RecoverOptions{Source: s.Repo, Output: data, At: catalog.MomentAt(first)}
+			o := restore.RecoverOptions{Source: s.Repo, Output: data, At: catalog.MomentAt(first),
+				Blobs: restore.BlobOptions{None: true}}
 			_, err := restore.Recover(t.Context(), o)
 			require.NoError(t, err)
 			if o.At = (catalog.Moment{}); c.isTakenBack {

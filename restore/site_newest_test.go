@@ -22,7 +22,8 @@ import (
 func (s *site) requireOneNewest(repo backend.Dir) {
 	ctx := context.Background()
 	var newest bytes.Buffer
-	res, refusal := restore.Recover(ctx, restore.RecoverOptions{Source: repo, Stdout: &newest})
+	res, refusal := restore.Recover(ctx, restore.RecoverOptions{Source: repo, Stdout: &newest,
+		Blobs: restore.BlobOptions{None: true}})
 	stored, err := diff.OpenRepository(ctx, repo)
 	if refusal != nil {
 		require.Error(s.t, err, "diff has a newest state of %s, and recover has none: %s", repo, refusal)

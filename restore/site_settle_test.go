@@ -147,7 +147,8 @@ func (s *site) recoverAsAdvised(h *siteHost, out string, refusal error) error {
 	tid, _, _ := strings.Cut(option, " ")
 	require.NotEmpty(s.t, tid, "%s", fault.Explain(refusal))
 	at := restoretest.Moment(s.t, tid)
-	_, err := restore.Recover(context.Background(), restore.RecoverOptions{Source: s.source(h), Output: out, At: at})
+	_, err := restore.Recover(context.Background(), restore.RecoverOptions{Source: s.source(h), Output: out, At: at,
+		Blobs: restore.BlobOptions{None: true}})
 	return err
 }
 

@@ -94,7 +94,7 @@ func (s *diskSite) deleteChain(dir, stamp string) {
 
 func (s *diskSite) requireCurrent(copy string) {
 	s.t.Helper()
-	s.run(0, "recover -r "+copy+" -o out/Data.fs")
+	s.run(0, "recover -r "+copy+" -o out/Data.fs --no-blobs")
 	require.Equal(s.t, s.read(s.data), s.read("out/Data.fs"))
 	require.NoError(s.t, errors.Join(os.RemoveAll("out"), os.Mkdir("out", 0o750)))
 }
@@ -435,7 +435,8 @@ func TestALiveBackupContinuesWhenItsRepositoryIsBack(t *testing.T) {
 			s.upload(filestorage.OID(1+s.uploads), "more")
 			until(t, "the commit in the target", func() bool {
 				var out bytes.Buffer
-				runUntil(t.Context(), []string{"zodbrepl", "recover", "-r", s.dir, "--stdout"}, &out, io.Discard)
+				line := []string{"zodbrepl", "recover", "-r", s.dir, "--stdout", "--no-blobs"}
+				runUntil(t.Context(), line, &out, io.Discard)
 				return bytes.Equal(out.Bytes(), s.read(s.data))
 			})
 		}

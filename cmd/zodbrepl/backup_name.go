@@ -9,6 +9,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
@@ -111,6 +112,9 @@ func (b *backup) nameBesideLive(ctx context.Context) (doc backupDocument, err er
 	}
 	res := incremental.BackupResult{Action: "none", Lineage: saved.Lineage, Epoch: saved.Epoch,
 		Start: saved.Journal.Position, Boundary: repository.Boundary{Boundary: saved.Journal}}
+	if f, ok := finding.Open(ctx, "", b.base.Repository).Get(finding.BlobsLeftOut); ok && !b.NoBlobs {
+		res.LeftOut = fault.New(fault.Gap, "").Because(f.Err()).Keeping("the transactions are backed up, and named")
+	}
 	if err := b.giveName(ctx, res); err != nil {
 		return doc, err
 	}

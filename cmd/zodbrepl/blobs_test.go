@@ -105,7 +105,7 @@ func TestTheBlobsOfEncryptedRecordsAreBackedUp(t *testing.T) {
 	require.Empty(t, outputOf(t, s.with("backup", "--target", "target")...))
 	require.Equal(t, []string{"one", "two"}, recoveredBlobs(t, "target"))
 	require.Contains(t, outputOf(t, "drill", "-v", "-r", "target", "--scratch", t.TempDir()), "2 blobs")
-	require.Contains(t, outputOf(t, "recover", "-r", "repo", "-o", "bare.fs"), "may refer to blobs")
+	require.Contains(t, exits(t, 2, "recover -r repo -o bare.fs"), "refers to blobs")
 
 	require.NoError(t, os.Remove(lost))
 	require.Contains(t, failure(t, "verify", "-r", "repo", "--blobs", s.blobs), "is missing 1 blob")
@@ -129,9 +129,10 @@ func TestARepositoryWithoutTheBlobsOfEncryptedRecordsGetsThem(t *testing.T) {
 	watch := []string{"watch", "--once", "--from", "target", "--data", "standby.fs", "--blobs", "standby"}
 	for oid, content := range []string{"one", "two"} {
 		s.upload(filestorage.OID(oid), content)
-		require.Contains(t, outputOf(t, "backup", "-f", s.data, "-r", "repo", "--target", "target"),
-			"may refer to blobs")
+		require.Contains(t, exits(t, 6, backupWithoutDirectory), "may refer to blobs")
 	}
+	require.Contains(t, exits(t, 6, backupWithoutDirectory), "site/blobs", "nothing is new")
+	require.Contains(t, exits(t, 2, "recover -r repo -o bare.fs"), "may refer to blobs")
 	require.Contains(t, failure(t, "check", "-f", s.data, "-r", "repo", "--min-free", "1"),
 		"did not include the blobs")
 	success(t, watch...)

@@ -92,7 +92,7 @@ func TestAGapIsFilledWithWhatThePolicyRetains(t *testing.T) {
 	s.days("F")
 	s.days("d")
 	s.requireSound("READ", "FdFFd")
-	s.run(0, "recover -r READ --at name:launch -o out/Data.fs")
+	s.run(0, "recover -r READ --at name:launch -o out/Data.fs --no-blobs")
 	s.requireQuiet()
 }
 
@@ -233,7 +233,7 @@ func TestBackupsGoOnWhileAGapIsFilled(t *testing.T) {
 			backups++
 			s.wait(2) // the gap is due again, and the run that has it is still sending
 			s.grow("d")
-			s.run(0, fmt.Sprintf("recover -r READ -o out/%d.fs", backups))
+			s.run(0, fmt.Sprintf("recover -r READ -o out/%d.fs --no-blobs", backups))
 			require.True(t, same(t, s.data, fmt.Sprintf("out/%d.fs", backups)))
 		}
 	})

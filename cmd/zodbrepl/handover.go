@@ -101,11 +101,11 @@ func runHandover(ctx context.Context, o *handoverOptions, out *ui.Console) (any,
 	if err != nil {
 		return nil, err
 	}
-	blobs, err := o.BlobsIn(o.Blobs, st.Blobs)
+	dir, err := app.LocalRepository(o.DB.Repository)
 	if err != nil {
 		return nil, err
 	}
-	dir, err := app.LocalRepository(o.DB.Repository)
+	blobs, err := o.BlobsIn(o.Blobs, app.LastBlobs(ctx, dir, st))
 	if err != nil {
 		return nil, err
 	}

@@ -92,7 +92,7 @@ func TestAnUnverifiedRecoveryNamesTheBaseInWhichItEnds(t *testing.T) {
 	s := newPacking(t, "directory", 2)
 	delta := s.file(s.dir, 0, 1)
 	s.change(delta, flipLast)
-	printed := s.run(4, "recover -r READ -o out/Data.fs --unverified")
+	printed := s.run(4, "recover -r READ --no-blobs -o out/Data.fs --unverified")
 	require.Contains(t, printed, "its base "+filepath.Base(delta))
 	require.Contains(t, printed, "which may be incomplete")
 }
@@ -119,7 +119,7 @@ func TestDamageBelowAPatchIsNamedAndRepaired(t *testing.T) {
 					s.remove(file)
 					require.Contains(t, s.run(2, "check A -r repo --target WRITE"), filepath.Base(file))
 				}
-				require.Contains(t, s.run(code, "recover -r READ -o out/Data.fs"), filepath.Base(file))
+				require.Contains(t, s.run(code, "recover -r READ --no-blobs -o out/Data.fs"), filepath.Base(file))
 				require.Contains(t, s.run(code, "verify --quick --json -r READ"), filepath.Base(s.file("repo", 2, 0)))
 				s.run(0, "repair -r READ --from repo")
 				s.requireRecovered("-r READ")
@@ -181,9 +181,9 @@ func TestPatchesAreRecoveredAndRetainedWithoutTheirEntries(t *testing.T) {
 		s := newPacking(t, "directory", 2)
 		s.remove(s.dir + lost)
 		if lost == "/log/*04" { // as in any chain, the entries of deltas need that of their full backup
-			s.run(4, "recover -r READ -o out/Data.fs --unverified")
+			s.run(4, "recover -r READ --no-blobs -o out/Data.fs --unverified")
 		} else {
-			s.run(0, "recover -r READ -o out/Data.fs")
+			s.run(0, "recover -r READ --no-blobs -o out/Data.fs")
 		}
 		require.True(t, same(t, s.data, "out/Data.fs"), lost)
 		files := s.stored("fsz$")
@@ -196,7 +196,7 @@ func TestPatchesAreRecoveredAndRetainedWithoutTheirEntries(t *testing.T) {
 func TestAnUnverifiedRecoveryAppliesPatches(t *testing.T) {
 	s := newPacking(t, "directory", 2)
 	s.change(s.file(s.dir, 1, 0), func(b []byte) []byte { b[patch.HeaderSize-1] ^= 1; return b })
-	s.run(4, "recover -r READ -o out/Data.fs --unverified")
+	s.run(4, "recover -r READ --no-blobs -o out/Data.fs --unverified")
 	require.True(t, same(t, s.data, "out/Data.fs"))
 }
 
@@ -240,7 +240,7 @@ func TestAGapInAnOldBaseIsOneInEachChainOnIt(t *testing.T) {
 	s.remove(s.file(s.dir, 0, 1))
 	catalog.Recent = 1
 	s.requireForms("READ", "W")
-	s.run(6, "recover --dry-run -r READ -o out/Data.fs")
+	s.run(6, "recover --dry-run -r READ --no-blobs -o out/Data.fs")
 	s.run(0, "backup --full A -r repo")
 	s.ship()
 	planned := s.run(0, "prune --json --dry-run -r READ --keep-last 1")

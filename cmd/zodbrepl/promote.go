@@ -48,7 +48,10 @@ transactions that only recovery.key decrypts: give that key with --key.
 
 A damaged increment, a missing blob or another copy that cannot be read does
 not prevent the promotion. The output lists what is missing or unknown, and
-check reports the transactions that were left in a copy.
+check reports the transactions that were left in a copy. If blobs are
+missing, promote then exits with code 6. If watch had no blob directory,
+promote refuses without --blobs or --no-blobs. --skip-missing-blobs accepts
+both.
 
 A repository that denies access does prevent the promotion. So does a file of
 a later format: upgrade zodbrepl, or give --ignore-later-formats.
@@ -66,7 +69,7 @@ hold commits that are lost.`,
 		Is:         app.Hooked | app.Notifies | app.ChangesRole,
 		SelectedBy: "blobs",
 		Unchanged:  noLoss,
-		Settings:   "data from blobs exec drain-limit invalidation-queue-size" + app.PlaceSettings,
+		Settings:   "data from blobs no-blobs exec drain-limit invalidation-queue-size" + app.PlaceSettings,
 		Options:    func() app.Options { return &promoteOptions{} },
 		Run:        app.EachWithResult(runPromote),
 	}
@@ -76,6 +79,7 @@ type promoteOptions struct {
 	app.Common
 	noDrain, mostAdvanced bool
 	ignoreLater           bool
+	noBlobs, skipMissing  bool
 	drainLimit, wait      time.Duration
 	outageLimit           time.Duration
 	exec                  string
@@ -87,6 +91,8 @@ func (o *promoteOptions) Flags() []cli.Flag {
 		app.TextFlag(&o.From, "from", "",
 			"first apply everything in this `REPOSITORY`; by default the one that watch followed"),
 		app.TextFlag(&o.Blobs, "blobs", "", "the blob directory `DIR` of this host, if no watch has filled one"),
+		app.BoolFlag(&o.noBlobs, "no-blobs", "if no watch has filled a blob directory: another tool copies the blobs"),
+		app.BoolFlag(&o.skipMissing, "skip-missing-blobs", "promote, and exit with code 0, also if blobs are missing"),
 		app.BoolFlag(&o.noDrain, "no-drain",
 			"promote the standby as it is: apply nothing, and keep the transactions that a ZEO server has committed "+
 				"to it by mistake"),
@@ -106,9 +112,13 @@ func (o *promoteOptions) Flags() []cli.Flag {
 }
 
 func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, error) {
+	if o.Blobs != "" && o.noBlobs {
+		return nil, fault.New(fault.Usage, "--blobs and --no-blobs exclude each other")
+	}
 	p := standby.PromoteOptions{Exec: o.exec, Wait: o.wait, DrainLimit: o.drainLimit, MostAdvanced: o.mostAdvanced,
 		IgnoreLaterFormats: o.ignoreLater, Blobs: o.Blobs, Version: version, Log: out.Logger(),
-		OutageLimit: o.outageLimit, MustRead: !o.Given["outage-limit"], DryRun: o.DryRun}
+		OutageLimit: o.outageLimit, MustRead: !o.Given["outage-limit"], DryRun: o.DryRun,
+		NoBlobs: o.noBlobs, SkipMissingBlobs: o.skipMissing}
 	from, _, err := o.DB.Followed()
 	if err != nil {
 		return nil, err
@@ -180,7 +190,7 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 		} else {
 			fmt.Fprintln(w, "backups: the service of this host starts them")
 		}
-	}))
+	}), res.BlobFault)
 }
 
 // openSource opens the followed repository. Only a promotion that needs its transactions waits long for a response.

@@ -69,6 +69,7 @@ using DIR meanwhile. A file in DIR that differs from its backup is renamed to
 
 If DATA.FS is the configured Data.fs, DIR is by default the configured blob
 directory. The blob directory of another configured database is refused.
+Without a DIR, a recovery point that refers to blobs needs --no-blobs.
 
 If the configuration has several databases and the output is a directory,
 all are recovered to the same MOMENT, each into NAME/Data.fs and NAME/blobs
@@ -128,7 +129,7 @@ func (o *recoverOptions) Flags() []cli.Flag {
 			"whole files anyway, as repozo does, and exit with code 4"),
 		app.TextFlag(&o.Blobs, "blobs", "",
 			"also recover the blobs, into `DIR`: the blob directory of DATA.FS, and of no other Data.fs"),
-		app.BoolFlag(&o.NoBlobs, "no-blobs", "do not warn that blobs are not recovered: another tool restores them"),
+		app.BoolFlag(&o.NoBlobs, "no-blobs", "recover only Data.fs, also if it refers to blobs"),
 		app.BoolFlag(&o.deep, "deep", "read the blobs that DIR has already, and replace those that differ from the "+
 			"repository's; without --deep, only sizes are compared"),
 		app.BoolFlag(&o.SkipMissingBlobs, "skip-missing-blobs",

@@ -29,7 +29,7 @@ func TestARecoveryOfTheConfiguredDataHasItsBlobs(t *testing.T) {
 	}
 	lose()
 	require.NoError(t, os.Symlink("site", "link"))
-	success(t, "recover", "--storage", "site", "-o", "copy.fs")
+	exits(t, 2, "recover --storage site -o copy.fs")
 	require.NoDirExists(t, s.blobs, "a copy does not get the blob directory of the site")
 	success(t, "recover", "--storage", "site", "-o", s.data, "--no-blobs")
 	require.NoDirExists(t, s.blobs)

@@ -294,7 +294,7 @@ func (s *snapshotDay) requireResumed(state []byte) {
 	s.requireFollowing()
 	s.requireRecovered("-r READ")
 	s.requireRecovered("-r repo")
-	s.run(0, "recover -r READ --stdout --at "+s.later.String())
+	s.run(0, "recover -r READ --stdout --no-blobs --at "+s.later.String())
 	s.run(0, "verify -r repo")
 	s.run(0, "check")
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"log/slog"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/filestorage"
@@ -120,7 +119,7 @@ func (p *inPlace) locateUnsaved(ctx context.Context) (res restore.RecoverResult,
 	}
 
 	res, _ = restore.Recover(ctx, restore.RecoverOptions{Source: p.backup.base.Repository, Output: p.output,
-		DryRun: true, Log: slog.New(slog.DiscardHandler)}) // the chain that the next backup continues, if it is usable
+		DryRun: true, Blobs: restore.BlobOptions{None: true}}) // the chain that the next backup continues, if usable
 	res.At, res.LastTID, res.LastTime, res.IsLastRead = at, end.TID, end.TID.Time(), true
 	res.Size, res.Transactions, res.Newest = end.End(), res.Transactions+count, end.TID == last
 	return res, res.Chain != ""

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
-	"sync"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
@@ -142,7 +141,7 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 	o := incremental.BackupOptions{
 		Data: r.file, Repository: r.dir, Full: r.full, Deep: !r.quick, Codec: "none", KillOld: r.killOld,
 		Version: version, Log: r.log,
-		Blobs: incremental.BlobOptions{Directory: r.blobs, None: r.noBlobs, Told: new(sync.Once)},
+		Blobs: incremental.BlobOptions{Directory: r.blobs, None: r.noBlobs},
 	}
 	paths := r.paths().DB
 	db := site.Database{Settings: site.Settings{Repository: paths.Repository}, Site: paths.Site}
@@ -207,6 +206,10 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 			damaged)
 	default:
 		tellFull(r.log, res)
+	}
+	if res.LeftOut != nil { // the real repozo exits with code 0, and scripts rely on that
+		r.log.Warn("blobs are left out; give the blob directory with --blobs, or --no-blobs if another tool backs "+
+			"them up", "err", res.LeftOut)
 	}
 	if r.verbose {
 		printBackup(r.stderr, res)

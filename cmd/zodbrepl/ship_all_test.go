@@ -403,9 +403,9 @@ func TestShipAllSendsPatchesOnlyWithTheirBases(t *testing.T) {
 func TestShipAllSendsTheChainsOfRepozo(t *testing.T) {
 	eachOffsite(t, func(t *testing.T, o *offsite) {
 		s := newMoving(o)
-		s.run(0, "backup -f a/Data.fs -r out")
+		s.run(0, "backup -f a/Data.fs -r out --no-blobs")
 		s.upload(2, "more")
-		s.run(0, "backup -f a/Data.fs -r out")
+		s.run(0, "backup -f a/Data.fs -r out --no-blobs")
 		s.later(time.Minute)
 		s.use("WRITE")
 		s.grow("F")

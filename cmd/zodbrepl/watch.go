@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -53,7 +54,9 @@ condition. On SIGTERM, watch writes Data.fs.index and exits.
 With --blobs, the blobs of an increment are durable in DIR before the
 transactions that refer to them are in Data.fs. The first run also copies the
 blobs of the transactions already applied. DIR keeps its layout; a new one
-gets ZODB's bushy layout.
+gets ZODB's bushy layout. If the repository has blobs, and watch has neither
+a DIR nor --no-blobs, it applies the transactions, check reports the missing
+blobs, and --once exits with code 6.
 
 With --accept-handover, this node becomes the master when the master runs
 zodbrepl handover: watch applies the last increment, records the role,
@@ -207,7 +210,8 @@ func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error
 		return result, err
 	}
 	if !res.TookOver {
-		return res, out.Quietly(res, func(w io.Writer) { printWatch(w, res) })
+		leftOut := app.Keeping(res.LeftOut, "the transactions are applied")
+		return res, cmp.Or(out.Quietly(res, func(w io.Writer) { printWatch(w, res) }), leftOut)
 	}
 	return res, out.Report(res, func(w io.Writer) { // also under cron: somebody has to act
 		printWatch(w, res)

@@ -99,8 +99,8 @@ func requireSameAnswers(t *testing.T, repo backend.Dir, tids []filestorage.TID, 
 	answers := func() map[string]any {
 		all := map[string]any{}
 		for _, tid := range append(tids, 0) {
-			res, err := restore.Recover(t.Context(),
-				restore.RecoverOptions{Source: repo, Stdout: io.Discard, At: catalog.MomentAt(tid)})
+			res, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: repo, Stdout: io.Discard,
+				At: catalog.MomentAt(tid), Blobs: restore.BlobOptions{None: true}})
 			all["recover "+tid.String()] = fmt.Sprint(res.Chain, res.Size, fault.ExitCode(err))
 		}
 		c, err := catalog.Read(t.Context(), repo, catalog.Options{})

@@ -95,7 +95,8 @@ func (f failedOver) prune(t *testing.T, place backend.Place, o retention.Options
 
 func recovered(t *testing.T, repo backend.Dir) []byte {
 	var got bytes.Buffer
-	_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: repo, Stdout: &got})
+	_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: repo, Stdout: &got,
+		Blobs: restore.BlobOptions{None: true}})
 	require.NoError(t, err)
 	return got.Bytes()
 }

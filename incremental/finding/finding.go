@@ -1,6 +1,7 @@
 package finding
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -115,11 +116,18 @@ func (f Finding) Err() error {
 	return err
 }
 
-// LeftOut returns the finding of a backup into a repository that was not given the blob directory.
-func LeftOut(repo string) Finding {
-	return New(BlobsLeftOut, Recent, repo, fault.New(nil, "%s: the last backup did not include the blobs", repo).
-		Remedy("to back up the blobs, give backup the blob directory with --blobs\n"+
-			"if the blobs are backed up in another way, give backup --no-blobs"))
+// LeftOut returns the finding of a backup into a repository that was not given the blob directory. likely is where
+// that seems to be, or "".
+func LeftOut(repo, likely string) Finding {
+	problem := fault.New(nil, "%s: the last backup did not include the blobs", repo)
+	if likely != "" {
+		problem.What += ", which are probably in " + likely
+	}
+	return New(BlobsLeftOut, Recent, repo, problem.
+		Remedy("if the repository and its targets have space for the blobs: %s\n"+
+			"for a live backup or the service, add that directory as the setting \"blobs\", and restart it\n"+
+			"if there are no blobs, or another tool backs them up, give each backup --no-blobs, or set \"no-blobs\"",
+			fault.Run("backup", "--blobs", cmp.Or(likely, "DIR"))))
 }
 
 // Unordered returns the finding of a Data.fs whose tids do not increase.

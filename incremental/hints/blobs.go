@@ -55,6 +55,16 @@ func LastBlobLook(ctx context.Context, repo backend.Dir) BlobLook {
 	return Read(ctx, repo, layout.OwnHint).Look
 }
 
+// LastBlobDirectory returns the blob directory of this host's last backup into the repository, or "" if that had none.
+// promoted is the epoch of a promoted node, else 0: an earlier epoch may be that of another Data.fs.
+func LastBlobDirectory(ctx context.Context, repo backend.Dir, promoted int) string {
+	look := LastBlobLook(ctx, repo)
+	if look.Chain == (history.Name{}) || look.Epoch < promoted { // a backup without a directory keeps only its path
+		return ""
+	}
+	return look.Directory
+}
+
 // BlobSample names a few blobs that the repository got with its newest chain. If one of them is gone, so are others:
 // blobs/ was removed, or its disk is not mounted. To look for all of them at each run would take too long.
 type BlobSample struct {

@@ -76,7 +76,7 @@ func (h Hint) findings(repo backend.Dir) (found []finding.Finding) {
 		add(finding.DamagedBlobs, finding.Broad, h.Look.Directory, h.Look.Err(repo))
 	}
 	if h.Told[toldLeftOut] != "" {
-		found = append(found, finding.LeftOut(repo.String()))
+		found = append(found, finding.LeftOut(repo.String(), ""))
 	}
 	if problem := h.Told[toldUnsaved]; problem != "" {
 		add(finding.UnsavedBlobs, finding.Recent, h.Look.Directory,

@@ -80,12 +80,13 @@ func (h *handover) makeOffer(ctx context.Context) error {
 
 // backUp backs up every committed transaction.
 func (h *handover) backUp(ctx context.Context) error {
-	blobs := h.Blobs
-	blobs.Required = true // the new master would lack them for ever
-	res, err := node.Backup(ctx, incremental.BackupOptions{Data: h.Data, Repository: h.Repository, Blobs: blobs,
+	res, err := node.Backup(ctx, incremental.BackupOptions{Data: h.Data, Repository: h.Repository, Blobs: h.Blobs,
 		Patches: h.Patches, Version: h.Version, Log: h.Log, Now: h.Now})
 	if err != nil {
 		return err
+	}
+	if res.LeftOut != nil {
+		return withoutBlobs(res.LeftOut)
 	}
 	if res.Unasked && !res.AfterPack {
 		h.Log.Warn("a new full backup was made", "increment", res.File, "reason", res.Reason)
@@ -93,6 +94,12 @@ func (h *handover) backUp(ctx context.Context) error {
 	m, err := node.OfMaster(ctx, h.Data, repository.ReadLog(h.Repository))
 	h.master = m.State
 	return err
+}
+
+// withoutBlobs is the refusal of a master whose blobs are not backed up: the new master would never get them.
+func withoutBlobs(leftOut error) error {
+	return fault.New(fault.Gap, "").Because(leftOut).Keeping("nothing was handed over").
+		Remedy("give handover the blob directory with --blobs\nif another tool copies the blobs, give --no-blobs")
 }
 
 // judge asks whether the master may offer its role at the place to one of these standbys.

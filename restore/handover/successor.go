@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -104,6 +105,10 @@ func (h *handover) refuseLocked(ctx context.Context, busy error) error {
 func (h *handover) rehearse(ctx context.Context) (Result, error) {
 	if h.offer.Entry != nil {
 		return h.result(Possible), nil
+	}
+	f, isLeftOut := finding.Open(ctx, "", h.Repository).Get(finding.BlobsLeftOut)
+	if isLeftOut && h.Blobs.Directory == "" && !h.Blobs.None {
+		return Result{}, withoutBlobs(f.Err())
 	}
 	a, err := h.choose(ctx)
 	if err != nil {

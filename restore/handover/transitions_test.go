@@ -165,7 +165,7 @@ func TestAHandoverWithoutTheBlobDirectoryIsRefusedWhenThereAreNewBlobs(t *testin
 		require.NoError(t, g.Close())
 		run := w.accepting()
 		_, err = w.handOver()
-		require.ErrorIs(t, err, fault.Usage)
+		require.ErrorIs(t, err, fault.Gap)
 		require.Contains(t, fault.Next(err), "--blobs")
 		require.Equal(t, 1, w.masters())
 		_, err = w.handOver(func(o *handover.Options) { o.Blobs.None, o.WaitForReport = true, restoretest.WaitLimit })

@@ -75,6 +75,8 @@ type State struct {
 	Unserved bool `json:"unserved,omitempty"`
 	// Blobs is where the blobs are that Data.fs names; nil when that is not known, or when other means keep them.
 	Blobs *Blobs `json:"blob_directory,omitempty"`
+	// NoBlobs is true if the last watch or the promotion was told that other means keep them.
+	NoBlobs bool `json:"no_blobs,omitempty"`
 
 	isOlder bool // the file is of the first release
 }

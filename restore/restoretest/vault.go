@@ -98,7 +98,7 @@ func (v *Vault) Increments() []repository.Increment {
 func (v *Vault) At(tid filestorage.TID) ([]byte, error) {
 	var b bytes.Buffer
 	_, err := restore.Recover(v.T.Context(), restore.RecoverOptions{Source: v.Repo, Stdout: &b,
-		At: catalog.MomentAt(tid)})
+		At: catalog.MomentAt(tid), Blobs: restore.BlobOptions{None: true}})
 	return b.Bytes(), err
 }
 

@@ -61,6 +61,7 @@ type blobCopier struct {
 	failure  error // why the promotion copies no more blobs
 	shared   bool  // the permissions of the blob directory's marks were checked
 	leftOut  bool  // the repository has blobs, and this node has neither a directory nor BlobOptions.None
+	switched bool  // this run has changed State.NoBlobs
 	examined bool  // examine has updated the finding about blobs that are left out
 }
 
@@ -68,6 +69,9 @@ type blobCopier struct {
 // goes on without it.
 func (c *blobCopier) useBlobs(ctx context.Context, st *node.State) error {
 	before := st.Blobs
+	isNone := c.options.None || c.promoting && st.NoBlobs && c.options.Directory == ""
+	c.switched = c.switched || isNone != st.NoBlobs
+	st.NoBlobs = isNone
 	switch {
 	case c.options.None:
 		st.Blobs = nil
@@ -111,7 +115,7 @@ func (c *blobCopier) bring(ctx context.Context, state *stateFile, all bool, incs
 		count, size = count+n, size+bytes
 	}
 	if state.current.Blobs == nil {
-		if size > 0 && !c.options.None {
+		if size > 0 && !state.current.NoBlobs && !state.isDry {
 			c.leaveOutBlobs(ctx)
 		}
 		return nil, nil

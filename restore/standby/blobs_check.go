@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"iter"
 	"log/slog"
 	"sync"
@@ -29,6 +30,9 @@ type BlobCheck struct {
 	// Problem is why not all were looked for; "": all were.
 	Problem string `json:"problem,omitempty"`
 	Next    string `json:"remedy,omitempty"`
+
+	givenUp int64 // of Lacking: the master's backups have recorded them as lost
+	isGone  bool  // the directory does not exist
 }
 
 // DefaultBlobLimit is PromoteOptions.BlobLimit when that is 0.
@@ -51,6 +55,7 @@ func checkBlobs(ctx context.Context, data string, src backend.Place, limit time.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.BlobCheck
+	c.isGone = errors.Is(err, fs.ErrNotExist)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("timed out after %s", limit)
 	}
@@ -132,6 +137,9 @@ func (l *blobLook) compare(ctx context.Context, tree *blob.Tree, named iter.Seq2
 			l.Found++
 		case lacks:
 			l.Lacking++
+			if b.State == blob.Missing {
+				l.givenUp++
+			}
 			l.First = cmp.Or(l.First, tree.Path(b.ID))
 		}
 		l.mu.Unlock()

@@ -17,11 +17,16 @@ func (c *blobCopier) examine(ctx context.Context, state *stateFile, log *history
 	}
 	if state.current.Blobs != nil || c.options.None {
 		c.settleBlobs(ctx, nil)
-	} else if c.searches && !c.leftOut {
+	} else if (c.searches || c.switched) && !c.leftOut {
 		// The increments may have been applied by an earlier release, or Data.fs may have been copied here.
 		err := c.searchBlobs(ctx, log, state.current.Applied.Entry)
 		if err != nil && (c.accepts && !isLasting(err) || ctx.Err() != nil) {
 			return unreadable(ctx, err)
+		}
+	}
+	if c.switched { // a promotion goes by it, also if nothing else changes the state
+		if err := state.write(state.current); err != nil {
+			return err
 		}
 	}
 	c.examined = true
@@ -78,15 +83,18 @@ func (c *blobCopier) searchBlobs(ctx context.Context, log *history.Log, applied 
 
 // leaveOutBlobs records that the repository has blobs, and that nobody has said where they belong.
 func (c *blobCopier) leaveOutBlobs(ctx context.Context) {
-	if c.leftOut {
-		return
-	}
-	c.leftOut = true
-	c.logger.Warn("the repository has blobs, and this standby gets none; specify its blob directory with "+
-		"--blobs, or use --no-blobs if another tool copies the blobs", "data", c.data)
-	if !c.promoting { // promote reports it, and has no --no-blobs
+	if !c.leftOut {
+		c.leftOut = true
 		c.settleBlobs(ctx, c.withoutBlobs())
 	}
+}
+
+// leftOutError returns an error if this run or an earlier one has applied transactions without their blobs, unasked.
+func (c *blobCopier) leftOutError(record *finding.Record) error {
+	if _, isLeftOut := record.Get(finding.BlobsLeftOut); isLeftOut || c.leftOut {
+		return c.withoutBlobs()
+	}
+	return nil
 }
 
 func (c *blobCopier) settleBlobs(ctx context.Context, problem error) {
@@ -95,8 +103,8 @@ func (c *blobCopier) settleBlobs(ctx context.Context, problem error) {
 
 // missing returns why this node does not have the blobs. An idle watch is slow to notice a lost directory.
 func (c *blobCopier) missing(ctx context.Context, b *node.Blobs, record *finding.Record) error {
-	if _, isLeftOut := record.Get(finding.BlobsLeftOut); isLeftOut || c.leftOut {
-		return c.withoutBlobs()
+	if err := c.leftOutError(record); err != nil {
+		return err
 	}
 	if b == nil || b.ID == "" {
 		return nil
@@ -105,7 +113,7 @@ func (c *blobCopier) missing(ctx context.Context, b *node.Blobs, record *finding
 }
 
 func (c *blobCopier) withoutBlobs() error {
-	return fault.New(nil, "%s does not have the blobs of its master: watch has no blob directory", c.data).
+	return fault.New(fault.Gap, "%s does not have the blobs of its master: watch has no blob directory", c.data).
 		Remedy("give watch the blob directory of this host with --blobs, or blobs in the configuration\n" +
 			"if another tool copies the blobs, give watch --no-blobs")
 }

@@ -1,7 +1,6 @@
 package standby_test
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -221,11 +220,9 @@ func TestABlobDirectoryThatIsGivenLaterGetsAllBlobs(t *testing.T) {
 	p := restoretest.NewPair(t)
 	p.StepBlobs(5001)
 	p.StepBlobs(5002)
-	log := &restoretest.Records{}
-	logged := func(o *standby.WatchOptions) { o.Log = slog.New(log) }
-	_, err := p.Watch(logged)
+	res, err := p.Watch()
 	require.NoError(t, err)
-	require.Equal(t, 1, log.Count("this standby gets none"), "told once")
+	require.ErrorIs(t, res.LeftOut, fault.Gap)
 	_, err = p.Watch(p.WithBlobs)
 	require.NoError(t, err)
 	p.RequireBlobs()
@@ -233,9 +230,9 @@ func TestABlobDirectoryThatIsGivenLaterGetsAllBlobs(t *testing.T) {
 
 	// Other means bring them from now on.
 	p.StepBlobs(5003)
-	_, err = p.Watch(logged, func(o *standby.WatchOptions) { o.Blobs.None = true })
+	res, err = p.Watch(func(o *standby.WatchOptions) { o.Blobs.None = true })
 	require.NoError(t, err)
-	require.Equal(t, 1, log.Count("this standby gets none"))
+	require.NoError(t, res.LeftOut)
 	require.Nil(t, p.State().Blobs)
 }
 

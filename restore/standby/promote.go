@@ -39,8 +39,12 @@ type PromoteOptions struct {
 	// not back up there is refused, unless its epoch was closed in Source: its server must not be started.
 	Backups backend.Source
 	// Blobs is the blob directory of a node whose watch has filled none, such as one without a state. It gets the
-	// blobs of what the promotion applies. "": they are left out.
+	// blobs of what the promotion applies. Without it, a standby whose watch has left blobs out unasked is refused.
 	Blobs string
+	// NoBlobs says that other means bring the blobs of such a node.
+	NoBlobs bool
+	// SkipMissingBlobs makes missing blobs neither a refusal nor PromoteResult.BlobFault.
+	SkipMissingBlobs bool
 	// NoDrain promotes the standby as it is: what Source has beyond it is not applied, and what a server has committed
 	// to it by mistake is kept.
 	NoDrain bool
@@ -90,6 +94,8 @@ type PromoteResult struct {
 	Blobs *node.Blobs `json:"blob_directory,omitempty"`
 	// BlobCheck tells what that directory has; nil without one.
 	BlobCheck *BlobCheck `json:"blob_check,omitempty"`
+	// BlobFault is the error of a promotion that is complete, except that blobs are known to be missing.
+	BlobFault error `json:"-"`
 	// Clients are the ZEO clients that the last watch has let read the standby, when it ended; nil: not known.
 	Clients *node.Clients `json:"zeo_clients,omitempty"`
 	// Lag is the time, in seconds, from the last transaction here to the last that is known.
@@ -144,6 +150,7 @@ func Promote(ctx context.Context, o PromoteOptions) (PromoteResult, error) {
 	}
 	err = startZEO(ctx, o.Data, o.Exec)
 	res.BlobCheck = checkBlobs(ctx, o.Data, o.Source, o.BlobLimit, o.Log)
+	res.BlobFault = o.judgeBlobs(ctx, res)
 	return res, err
 }
 
@@ -232,9 +239,12 @@ func (p *promotion) begin(ctx context.Context) (before node.State, there, master
 	}
 	s.state.current = before
 	if before.Blobs == nil {
-		s.blobs.options.Directory = p.Blobs
+		s.blobs.options.Directory, s.blobs.options.None = p.Blobs, p.NoBlobs
 	}
 	if master, err = p.findMaster(ctx, before, there); err != nil {
+		return
+	}
+	if err = p.refuseLeftOut(ctx, before); err != nil {
 		return
 	}
 	if !master && p.Source != nil { // a master applies nothing, and usually has nothing to decide

@@ -11,6 +11,7 @@ import (
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/damagereport"
+	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
@@ -84,6 +85,8 @@ type WatchResult struct {
 	State      node.State `json:"state"`
 	// TookOver: this node is the master now, since its master handed over, or a promotion that had died is finished.
 	TookOver bool `json:"took_over,omitempty"`
+	// LeftOut is the error of a run with Once whose standby has the transactions, and no directory for their blobs.
+	LeftOut error `json:"-"`
 }
 
 // Watch lets the Data.fs follow the source, until ctx is done, which is no error, or for one poll. It holds ZODB's
@@ -170,6 +173,9 @@ func Watch(ctx context.Context, o WatchOptions) (WatchResult, error) {
 		err = w.succeed(ctx, w.follower.state.current)
 	}
 	res := WatchResult{Increments: w.follower.applied, State: w.follower.state.current, TookOver: w.tookOver}
+	if w.Once && err == nil && res.State.Blobs == nil && !w.Blobs.None {
+		res.LeftOut = w.follower.blobs.leftOutError(finding.Open(ctx, w.Data, nil))
+	}
 	return res, errors.Join(err, ended)
 }
 
@@ -241,6 +247,10 @@ func (w *watcher) run(ctx context.Context) error {
 			return ctx.Err()
 		}
 		nerr := w.record(ctx, err)
+		if w.follower.blobs.leftOut && !w.Once && w.problems.IsNewReason("blobs", "left out") {
+			leftOut := w.follower.blobs.withoutBlobs()
+			w.Log.Error("following without the blobs", "data", w.Data, "err", leftOut, "next", fault.Next(leftOut))
+		}
 		if w.Once || isFinal(err) {
 			return errors.Join(err, nerr)
 		}

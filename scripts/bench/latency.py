@@ -140,7 +140,7 @@ def table(tools, source, runs):
     data = tools.path("live.fs")
     for end in ("", ".index"):
         shutil.copy(source + end, data + end)
-    ours = [tools.zodbrepl, "backup", "--full", "-f", data]
+    ours = [tools.zodbrepl, "backup", "--full", "--no-blobs", "-f", data]
     conditions = [Condition("no backup")]
     for nice in ("low", "idle", "none"):
         conditions.append(Condition("zodbrepl, gzip, --nice %s" % nice, ours + ["--nice", nice]))

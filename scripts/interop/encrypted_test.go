@@ -75,7 +75,7 @@ func TestEveryCommandRefusesAnEncryptedTargetWithoutItsKey(t *testing.T) {
 	target, url, _ := encryptedTarget(t, t.TempDir())
 	begun, _, key := encryptedTarget(t, keys)
 	require.NoError(t, backend.ProveExclusive(t.Context(), encrypted.New(backend.Dir(begun), key, begun)))
-	zodbrepl(t, "backup", "-f", data, "-r", repo, "--target", url, "--target", plain)
+	zodbrepl(t, "backup", "-f", data, "-r", repo, "--target", url, "--target", plain, "--no-blobs")
 	otherKey := "?key=" + filepath.Join(keys, encrypted.RecoveryFile)
 	for _, c := range []struct{ name, dir, where, want string }{
 		{"no key", target, target, "no key was given"},

@@ -85,7 +85,7 @@ as_owner() {
 master() {
 	case $(is) in
 	standby)
-		if ! told=$("$ZODBREPL_BINARY" promote --storage="$database" --exec '' \
+		if ! told=$("$ZODBREPL_BINARY" promote --storage="$database" --exec '' --skip-missing-blobs \
 			--outage-limit "$ZODBREPL_OUTAGE_LIMIT" 2>&1 9>&-); then
 			say "not promoted: $told"
 			return 1

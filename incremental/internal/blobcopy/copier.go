@@ -19,7 +19,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
-	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/internal/locked"
@@ -34,8 +33,6 @@ import (
 type Options struct {
 	Directory   string
 	None        bool
-	Told        *sync.Once
-	Required    bool
 	Link        bool
 	Deep        bool
 	SkipMissing bool
@@ -100,16 +97,6 @@ func (c *Copier) openBoth() (store *blob.Tree, from directory, done func(), err 
 func (c *Copier) Store(ctx context.Context, job Job) (res Copied, err error) {
 	named := job.Named
 	c.transformed = c.transformed || named.Transformed()
-	if c.Directory == "" && c.Required && !c.None && (named.Len() > 0 || named.Transformed()) {
-		refers := "refers"
-		if named.Len() == 0 {
-			refers = "has transformed records, which may refer"
-		}
-		return res, fault.New(fault.Usage, "Data.fs %s to new blobs, and no blob directory is given", refers).
-			Keeping("no backup was made").
-			Remedy("to back up the blobs, give the blob directory with --blobs\n" +
-				"if another tool copies the blobs, give --no-blobs")
-	}
 	total := named.Len() + job.Unstored.Len()
 	if total == 0 {
 		return res, nil
@@ -235,26 +222,6 @@ func (c *Copier) uncopied(err error) error {
 			Keeping("no backup was made")
 	}
 	return c.Unwritable(err)
-}
-
-// WarnLeftOut warns when an increment was published without the blobs that it names, and when one before it was and
-// they are still not backed up. That is a finding.
-func (c *Copier) WarnLeftOut(ctx context.Context, inc repository.Increment) {
-	named := inc.Entry.Data.Blobs != nil || c.transformed || c.Knows(finding.BlobsLeftOut)
-	if !named || c.Directory != "" || c.None {
-		return
-	}
-	c.Findings.Keep(ctx, c.Log, finding.LeftOut(c.Repository.String()))
-	c.Told.Do(func() {
-		if c.transformed {
-			c.Log.Warn("Data.fs has transformed records, which may refer to blobs, and no blob is backed up; give "+
-				"the blob directory with --blobs, or --no-blobs if there is none or another tool backs it up",
-				"data", c.Data)
-			return
-		}
-		c.Log.Warn("Data.fs refers to blobs, and they are not backed up; give the blob directory with "+
-			"--blobs, or --no-blobs if another tool backs them up", "data", c.Data)
-	})
 }
 
 // Published is called for the increment of a Job, which continues prev; nil for a full backup. It removes the lists of

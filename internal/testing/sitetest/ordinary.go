@@ -254,7 +254,7 @@ func (h history) restoreNightly() {
 	const data = spare + live + "Data.fs"
 	defer h.remove(spare)
 	h.must(os.MkdirAll(h.path(spare+live), 0o755))
-	restore := pick(h, []string{"recover"}, []string{"repozo", "-R"})
+	restore := pick(h, []string{"recover", "--no-blobs"}, []string{"repozo", "-R"})
 	restore = append(restore, "-r", h.path(pick(h, h.master+repository, directory)), "-o", h.path(data))
 	for night := range 4 {
 		h.work(night > 0)

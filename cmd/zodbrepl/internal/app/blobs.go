@@ -1,11 +1,13 @@
 package app
 
 import (
-	"sync"
+	"context"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
 )
@@ -16,8 +18,9 @@ type BlobOptions struct{ NoBlobs, SkipMissingBlobs, BlobLink bool }
 // BlobFlags are the flags of a command that backs up.
 func (o *BlobOptions) BlobFlags(dir *string) []cli.Flag {
 	return []cli.Flag{
-		TextFlag(dir, "blobs", "", "also back up the blobs, from the blob directory `DIR`"),
-		BoolFlag(&o.NoBlobs, "no-blobs", "do not warn that blobs are not backed up: another tool backs them up"),
+		TextFlag(dir, "blobs", "",
+			"back up the blobs from the blob directory `DIR`; by default that of the last backup"),
+		BoolFlag(&o.NoBlobs, "no-blobs", "do not back up blobs: another tool backs them up"),
 		BoolFlag(&o.SkipMissingBlobs, "skip-missing-blobs",
 			"skip blobs that are missing from the blob directory; the repository records them as missing"),
 		BoolFlag(&o.BlobLink, "blob-link", "hard-link blobs into the repository instead of copying them, if it is "+
@@ -25,13 +28,24 @@ func (o *BlobOptions) BlobFlags(dir *string) []cli.Flag {
 	}
 }
 
-// BlobsIn returns what the options say about the blob directory dir. watched is that of a node that was a standby: the
-// backups of a promoted one have its blobs, also if nobody thinks of them during a failover. nil: none is known.
-func (o *BlobOptions) BlobsIn(dir string, watched *node.Blobs) (incremental.BlobOptions, error) {
-	b := incremental.BlobOptions{Directory: dir, None: o.NoBlobs, Link: o.BlobLink, SkipMissing: o.SkipMissingBlobs,
-		Told: new(sync.Once)}
-	if watched != nil && b.Directory == "" && !b.None {
-		b.Directory = watched.Directory
+// LastBlobs returns the blob directory that a Data.fs has had: that of its last backup into the repository, or else
+// the one that watch has filled. nil: none is known.
+func LastBlobs(ctx context.Context, repo backend.Dir, st node.State) *node.Blobs {
+	promoted := 0
+	if st.Role == node.Promoted {
+		promoted = st.Epoch()
+	}
+	if dir := hints.LastBlobDirectory(ctx, repo, promoted); dir != "" && st.Role != node.Standby {
+		return &node.Blobs{Directory: dir}
+	}
+	return st.Blobs
+}
+
+// BlobsIn returns what the options say about the blob directory dir. last is its default, and may be nil.
+func (o *BlobOptions) BlobsIn(dir string, last *node.Blobs) (incremental.BlobOptions, error) {
+	b := incremental.BlobOptions{Directory: dir, None: o.NoBlobs, Link: o.BlobLink, SkipMissing: o.SkipMissingBlobs}
+	if last != nil && b.Directory == "" && !b.None {
+		b.Directory = last.Directory
 	}
 	switch {
 	case b.Directory != "" && b.None:
