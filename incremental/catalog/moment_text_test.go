@@ -128,9 +128,9 @@ func TestYesterdayIsADayInUTC(t *testing.T) {
 	} {
 		at, err := time.Parse(time.RFC3339, now)
 		require.NoError(t, err)
-		yesterday, err := moment.ParseBound("yesterday", at)
+		yesterday, err := moment.ParseBound("yesterday UTC", at)
 		require.NoError(t, err)
-		day, err := moment.ParseBound(want, at)
+		day, err := moment.ParseBound(want+" UTC", at)
 		require.NoError(t, err)
 		require.Equal(t, day.Start, yesterday.Start)
 		require.Equal(t, day.End, yesterday.End)

@@ -123,8 +123,8 @@ func isAmongMonths(all []term, i int) bool {
 // Age is a length of time in calendar units.
 type Age struct{ Years, Months, Days, Hours, Minutes int }
 
-// ParseAge parses the units of ParseDuration, but "m" is months, as in restic's 1y5m7d2h and in stored policies. An age
-// has whole minutes. For a text that a person has written, see IsUnclearAge.
+// ParseAge parses the units of ParseDuration, but "m" is months, as in restic's 1y5m7d2h and in stored policies. An
+// age has whole minutes. For a text that a person has written, see IsUnclearAge.
 func ParseAge(text string) (a Age, err error) {
 	const most = 999_999
 	all, err := terms(text, "month", errAge)

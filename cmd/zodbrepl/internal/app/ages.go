@@ -10,7 +10,7 @@ import (
 	"zodbrepl/internal/text/units"
 )
 
-// In an age such as 30m, the unit could be minutes or months. Releases have read it as months, and so does each parser,
+// In an age such as 30m, the unit could be minutes or months. Releases have read it as months, and so do the parsers,
 // so that such a setting stops no backup. But no prune goes by it, and check and the command line refuse it.
 
 // unclearAge returns an error if the value of an option or a setting has such an age.
@@ -59,7 +59,7 @@ func (s Setting) UnclearAge(values []string) error {
 	return nil
 }
 
-// UnlessUnclearAge calls run, unless the command line has such an age. Cron or a unit may have had that line for years,
+// UnlessUnclearAge calls run, unless the command line has such an age. Cron or a unit may have had it for years,
 // so a backup, a shipment or a service does its work first.
 func (r *Request) UnlessUnclearAge(run func() error) error {
 	var unclear error

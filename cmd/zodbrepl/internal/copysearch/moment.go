@@ -36,7 +36,7 @@ func WithValue(ctx context.Context, c *app.Common, v moment.Value, out *ui.Conso
 	return WithValueAndData(ctx, c, v, "", out, do)
 }
 
-// WithValueAndData is WithValue for a caller that also reads a Data.fs, which may have a tid that is not backed up yet.
+// WithValueAndData is WithValue for a caller that also reads a Data.fs, which may have a tid that is not backed up.
 func WithValueAndData(ctx context.Context, c *app.Common, v moment.Value, data string, out *ui.Console,
 	do func(source backend.Place, at catalog.Moment) error) error {
 	s, err := newSearch(ctx, c, out.Logger())

@@ -13,8 +13,8 @@ import (
 	"zodbrepl/incremental/catalog"
 )
 
-// withoutTransaction continues a search for a tid that no copy has. A mistyped tid is a time too, so it selects a state
-// only if the transaction is known to exist. Otherwise the result is missing, the error of that search.
+// withoutTransaction continues a search for a tid that no copy has. A mistyped tid is a time too, so it selects a
+// state only if the transaction is known to exist. Otherwise it returns missing, the error of that search.
 func (s *search) withoutTransaction(ctx context.Context, v moment.Value, data string, missing error) error {
 	at := catalog.MomentOf(v)
 	asTime := func() error {
@@ -47,8 +47,8 @@ func (s *search) withoutTransaction(ctx context.Context, v moment.Value, data st
 	return missing
 }
 
-// requiringTransaction makes a reader that may prefer a Data.fs to the copy fail as one that reads the copy: if neither
-// has the transaction of the moment.
+// requiringTransaction makes a reader that may prefer a Data.fs to the copy fail as one that reads the copy: if
+// neither has the transaction of the moment.
 func requiringTransaction(ctx context.Context, data string,
 	do func(backend.Place, catalog.Moment) error) func(backend.Place, catalog.Moment) error {
 	return func(source backend.Place, at catalog.Moment) error {
@@ -64,8 +64,8 @@ func requiringTransaction(ctx context.Context, data string,
 	}
 }
 
-// IsOfOtherDatabase reports whether another configured database is known to have a transaction. The databases of a site
-// are recovered to the same moment, so for this one the tid is a time.
+// IsOfOtherDatabase reports whether another configured database is known to have a transaction. The databases of a
+// site are recovered to the same moment, so for this one the tid is a time.
 func IsOfOtherDatabase(ctx context.Context, c *app.Common, tid filestorage.TID) bool {
 	if c.File == nil || c.Storage == "" {
 		return false
