@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/gate"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/text/strictjson"
 	"zodbrepl/restore/monitor"
@@ -49,7 +50,11 @@ func newBoard(ctx context.Context, nodes []observed, refresh time.Duration) boar
 // serve answers until stop is called, and reads the nodes until ctx ends.
 func (b board) serve(ctx context.Context, command string, o app.HTTPOptions,
 	log *slog.Logger) (stop func(), err error) {
-	if stop, err = o.ServeHTTP(ctx, command, b.Handler(), log); err != nil {
+	var sources []gate.Source
+	for _, n := range b.nodes {
+		sources = append(sources, n.PageSource())
+	}
+	if stop, err = o.ServeHTTP(ctx, command, b.Handler(), log, sources...); err != nil {
 		return nil, err
 	}
 	for _, n := range b.nodes {

@@ -164,7 +164,7 @@ func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error
 	if err != nil {
 		return nil, asService(ctx, err)
 	}
-	stop, err := o.ServeHTTP(ctx, o.Command, health.Handler(), log)
+	stop, err := o.ServeHTTP(ctx, o.Command, health.Handler(), log, o.PageSource())
 	if err != nil {
 		return nil, asService(ctx, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/gate"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
 	"zodbrepl/restore/standby"
@@ -37,7 +38,8 @@ func (o *watchOptions) readers(h *monitor.Health, log *slog.Logger) (standby.Rea
 	if o.ZEO == "" {
 		return nil, nil
 	}
-	listen, err := o.ListenOptions(o.Command, log)
+	source := gate.Source{Data: o.Data, Files: []string{o.Data, cmp.Or(o.zeoBlobs, o.Blobs)}}
+	listen, err := o.ListenOptions(o.Command, o.Public, log, source) // check reports a Shutout: the replay must go on
 	if err != nil {
 		return nil, err
 	}

@@ -101,6 +101,8 @@ keep:
 # tls-key: /etc/zodbrepl/key.pem
 # http-users: /etc/zodbrepl/htpasswd
 # http-names: [bms1.example.com]
+# The listeners that anyone may read without a login: http, zeo.
+# public: [http]
 
 # Let ZEO clients read the standby; TLS with the certificates of the clients.
 # zeo: 0.0.0.0:8100

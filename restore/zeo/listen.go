@@ -20,6 +20,8 @@ type ListenOptions struct {
 	Network, Address string
 	// TLS is nil for connections without TLS. ZEO has no other authentication than client certificates.
 	TLS *tls.Config
+	// Admit returns why a client must not read. It is asked before the client gets a byte. nil admits all.
+	Admit func(context.Context, net.Conn) error
 }
 
 // listenRetry is the pause before an address that is in use is tried again.
@@ -33,6 +35,7 @@ func (s *Server) ListenAndServe(ctx context.Context, o ListenOptions) error {
 	if l == nil {
 		return nil
 	}
+	s.admit = o.Admit
 	return s.Serve(ctx, l)
 }
 
@@ -46,7 +49,7 @@ func (s *Server) listen(ctx context.Context, o ListenOptions) net.Listener {
 		var lc net.ListenConfig
 		l, err := lc.Listen(ctx, o.Network, o.Address)
 		if err == nil {
-			s.announce(l.Addr(), o.TLS != nil)
+			s.Log.Info("listening for ZEO clients", "address", l.Addr())
 			if o.TLS != nil {
 				l = tls.NewListener(l, o.TLS)
 			}
@@ -60,13 +63,20 @@ func (s *Server) listen(ctx context.Context, o ListenOptions) net.Listener {
 	return nil
 }
 
-// announce logs the address, with a warning if it exposes the database.
-func (s *Server) announce(address net.Addr, hasTLS bool) {
-	s.Log.Info("listening for ZEO clients", "address", address)
-	if a, ok := address.(*net.TCPAddr); ok && !a.IP.IsLoopback() && !hasTLS {
-		s.Log.Warn("other hosts can read the whole database, and there is no TLS; give --zeo-cert, --zeo-key "+
-			"and --zeo-clients, or restrict access with a firewall", "address", address)
+// isAdmitted asks ListenOptions.Admit. A refused client tries again and again, so each reason is logged once.
+func (s *Server) isAdmitted(ctx context.Context, c *client) bool {
+	if s.admit == nil {
+		return true
 	}
+	err := s.admit(ctx, c.conn)
+	if err == nil {
+		return true
+	}
+	if _, isLogged := s.refusals.LoadOrStore(err.Error(), true); !isLogged && ctx.Err() == nil {
+		s.Log.Warn("a ZEO client was refused", "client", c, "err", err, "next",
+			"let clients log in with zeo-cert, zeo-key and zeo-clients; to let anyone read, set public: zeo")
+	}
+	return false
 }
 
 // removeDeadSocket removes the socket of a process that was killed. Any other file stays: it may be a Data.fs.

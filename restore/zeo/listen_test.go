@@ -86,22 +86,6 @@ func TestAnAddressInUseIsReportedOnceAndRetried(t *testing.T) {
 	})
 }
 
-func TestAnAddressThatOtherHostsReachWithoutTLSIsWarnedOf(t *testing.T) {
-	for name, c := range map[string]struct {
-		address        net.Addr
-		hasTLS, warned bool
-	}{
-		"all interfaces":          {&net.TCPAddr{IP: net.IPv4zero}, false, true},
-		"all interfaces with TLS": {&net.TCPAddr{IP: net.IPv4zero}, true, false},
-		"loopback":                {&net.TCPAddr{IP: net.IPv6loopback}, false, false},
-		"a socket":                {&net.UnixAddr{Name: "socket"}, false, false},
-	} {
-		s, log := logged()
-		s.announce(c.address, c.hasTLS)
-		require.Equal(t, c.warned, strings.Contains(log.String(), "there is no TLS"), name)
-	}
-}
-
 func TestAServerWithTLSGreetsThroughIt(t *testing.T) {
 	public, key, err := ed25519.GenerateKey(nil)
 	require.NoError(t, err)

@@ -55,6 +55,9 @@ type Server struct {
 	begun  time.Time
 	limits limits // zero: the usual ones
 
+	admit    func(context.Context, net.Conn) error // see ListenOptions
+	refusals sync.Map                              // the reasons that were logged
+
 	mu      sync.Mutex
 	clients map[*client]struct{}
 	serving sync.WaitGroup
@@ -109,6 +112,10 @@ func (s *Server) accept(listening, serving context.Context, conn net.Conn) {
 	}
 	s.clients[c] = struct{}{}
 	s.serving.Go(func() {
+		if !s.isAdmitted(listening, c) {
+			s.forget(c, nil)
+			return
+		}
 		_ = clock.Sleep(listening, s.Settle)
 		ctx, end := context.WithCancel(serving)
 		defer end()

@@ -59,6 +59,7 @@ spec:
             - {name: ZODBREPL_PRUNE, value: "true"}
             - {name: ZODBREPL_KEEP_WITHIN, value: 14d}
             - {name: ZODBREPL_KEEP_MONTHLY, value: "6"}
+            # Other pods get /healthz, /role and /metrics. The status page needs ZODBREPL_HTTP_USERS.
             - {name: ZODBREPL_HTTP, value: "0.0.0.0:8001"}
             - {name: TZ, value: UTC}
           volumeMounts: &mounts

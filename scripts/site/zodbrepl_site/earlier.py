@@ -158,7 +158,7 @@ def _find_program(given: str | None) -> str:
         problem = f"{given} is not an executable file" if given else f"zodbrepl is neither at {installed} nor in PATH"
         raise Error(
             f"{problem}\n  next: give the program with --zodbrepl FILE\n"
-            "    or run zodbrepl serve --zeo ADDRESS --at MOMENT on another host, and give --from ADDRESS",
+            "    or run zodbrepl serve --zeo ADDRESS --at MOMENT on another host, and give --from a tunnel to it",
             USAGE,
         )
     return found

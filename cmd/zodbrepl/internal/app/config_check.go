@@ -83,7 +83,7 @@ func suspicious(file config.File) (warnings []Oddity) {
 			warn("repository", "backup needs a directory of this host: give the URL in targets")
 		}
 		for name := range strings.FieldsSeq("serve-http refresh http-names http-users tls-cert tls-key " +
-			"log-format log-level") {
+			"public log-format log-level") {
 			if one := file.Storages[0]; !slices.Equal(s.Settings[name].Values, one.Settings[name].Values) {
 				warnings = append(warnings, Oddity{Text: fmt.Sprintf(
 					"%s and %s differ in %s: serve needs one value for all, or --storage", one.Name, s.Name, name)})

@@ -28,7 +28,7 @@ var OptionGroups = []group{
 	{"Live backup", "live increment-every increment-size durable-every"},
 	{"Monitoring limits", "max-age max-lag max-quiet max-drill-age max-verify-age " +
 		"max-audit-age max-copy-verify-age min-free min-free-for"},
-	{"HTTP", "http refresh " + ForHTTP},
+	{"HTTP", "http refresh public " + ForHTTP},
 	{"ZEO clients", "zeo zeo-blobs invalidation-queue-size " + ForZEO},
 	{"Resources", "jobs nice limit-rate"},
 	{"Hooks and notifications", "before after before-replay after-replay after-promote on-failure webhook notify " +

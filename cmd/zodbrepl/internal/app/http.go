@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/gate"
 	"zodbrepl/cmd/zodbrepl/internal/web"
 	"zodbrepl/internal/fault"
 )
@@ -18,6 +19,7 @@ import (
 type HTTPOptions struct {
 	HTTP, HTTPUsers, TLSCert, TLSKey string
 	HTTPNames                        []string
+	Public                           Public // also of the ZEO listener
 }
 
 // HTTPFlags returns the flags, with the default and the description of --http.
@@ -31,17 +33,21 @@ func (o *HTTPOptions) HTTPFlags(address, usage string) []cli.Flag {
 		TextFlag(&o.TLSCert, "tls-cert", "",
 			"use TLS with the certificate in `FILE` (PEM), which may be renewed at any time"),
 		TextFlag(&o.TLSKey, "tls-key", "", "the `FILE` with the key of the certificate"),
+		o.Public.Flag(),
 	}
 }
 
-// ServeHTTP answers until stop is called. It does nothing without an address.
-func (o *HTTPOptions) ServeHTTP(ctx context.Context, command string, h http.Handler, log *slog.Logger) (stop func(),
-	err error) {
+// ServeHTTP answers until stop is called. It does nothing without an address. sources are what h reads.
+func (o *HTTPOptions) ServeHTTP(ctx context.Context, command string, h http.Handler, log *slog.Logger,
+	sources ...gate.Source) (stop func(), err error) {
 	if o.HTTP == "" {
 		return func() {}, nil
 	}
 	w := web.Options{Names: o.HTTPNames, Users: o.HTTPUsers, Cert: o.TLSCert, Key: o.TLSKey,
-		Open: []string{"/healthz", "/role"}, Log: log}
+		Open: []string{"/healthz", "/role"}, Public: []string{"/healthz", "/role", "/metrics"}, Log: log}
+	if w.Admit, err = o.Public.admission("http", sources); err != nil {
+		return nil, err
+	}
 	if (w.Cert == "") != (w.Key == "") {
 		return nil, fault.New(fault.Usage, "%s: --tls-cert and --tls-key must be given together", command)
 	}

@@ -27,7 +27,7 @@ type Setting struct {
 // The settings of flags that several commands share, to be appended to their own.
 const (
 	PlaceSettings = " key limit-rate ssh-command accept-new-host-key log-format log-level"
-	HTTPSettings  = " http-names:http-name http-users tls-cert tls-key"
+	HTTPSettings  = " http-names:http-name http-users tls-cert tls-key public"
 	LimitSettings = " max-lag max-age max-drill-age max-verify-age " +
 		"max-audit-age max-copy-verify-age min-free min-free-for invalidation-queue-size"
 	ZEOSettings = " zeo-storage zeo-cert zeo-key zeo-clients"
@@ -67,6 +67,7 @@ var plainSettings = []Setting{
 	{"http-users", nil},
 	{"tls-cert", nil},
 	{"tls-key", nil},
+	{"public", checkListener},
 	{"refresh", nil},
 	{"zeo", nil},
 	{"zeo-storage", nil},
@@ -187,7 +188,7 @@ func (s Setting) accepts(value string) error {
 
 // IsList reports whether the setting may have several values.
 func (s Setting) IsList() bool {
-	return s.Name == "targets" || s.Name == "master-address" || s.Name == "http-names"
+	return s.Name == "targets" || s.Name == "master-address" || s.Name == "http-names" || s.Name == "public"
 }
 
 // ReadConfig reads a file and checks every value in it.

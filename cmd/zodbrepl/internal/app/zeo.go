@@ -2,13 +2,16 @@ package app
 
 import (
 	"log/slog"
+	"net"
 	"os"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
+	"zodbrepl/cmd/zodbrepl/internal/gate"
 	"zodbrepl/cmd/zodbrepl/internal/web"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/peer"
 	"zodbrepl/restore/zeo"
 )
 
@@ -27,8 +30,29 @@ func (o *ZEOOptions) ZEOFlags() []cli.Flag {
 	}
 }
 
-// ListenOptions checks the options, of which --zeo is given.
-func (o *ZEOOptions) ListenOptions(command string, log *slog.Logger) (l zeo.ListenOptions, err error) {
+// Shutout returns an error if the address is meant for clients that the listener would all refuse.
+func (o *ZEOOptions) Shutout(public Public) error {
+	address, err := TCPAddress("", "zeo", o.ZEO)
+	if err != nil || strings.Contains(o.ZEO, "/") || o.ZEOClients != "" || public.has("zeo") {
+		return nil
+	}
+
+	const next = "let clients log in: set zeo-cert, zeo-key and zeo-clients\n" +
+		"to let anyone who reaches the port read the whole database: give --public zeo, or set public: zeo"
+	if host, _, _ := net.SplitHostPort(address); host != "localhost" && !net.ParseIP(host).IsLoopback() {
+		return fault.New(fault.Usage, "ZEO clients on other hosts cannot read at %s without a login", o.ZEO).
+			Remedy(next)
+	}
+	if !peer.KnowsTCP {
+		return fault.New(fault.Usage, "this system does not report which user connects to %s", o.ZEO).
+			Remedy("give the path of a socket, such as --zeo ./zeo.socket\notherwise " + next)
+	}
+	return nil
+}
+
+// ListenOptions checks the options, of which --zeo is given. sources are what the clients get.
+func (o *ZEOOptions) ListenOptions(command string, public Public, log *slog.Logger,
+	sources ...gate.Source) (l zeo.ListenOptions, err error) {
 	l = zeo.ListenOptions{Network: "unix", Address: o.ZEO}
 	if fi, err := os.Lstat(o.ZEO); err == nil && fi.Mode().Type() != os.ModeSocket {
 		return l, fault.New(fault.Usage, "%s: --zeo %s exists and is not a socket", command, o.ZEO).
@@ -42,7 +66,8 @@ func (o *ZEOOptions) ListenOptions(command string, log *slog.Logger) (l zeo.List
 	}
 	cert, key, clients := o.ZEOCert, o.ZEOKey, o.ZEOClients
 	if cert == "" && key == "" && clients == "" {
-		return l, nil
+		l.Admit, err = public.admission("zeo", sources)
+		return l, err
 	}
 	if cert == "" || key == "" || clients == "" {
 		return l, fault.New(fault.Usage,

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
@@ -20,6 +21,16 @@ type guard struct {
 	names map[string]bool // in lower case
 	open  []string
 	users *users // nil: no password is needed
+
+	admit  func(context.Context, net.Conn) error // see Options
+	public []string
+}
+
+// connKey is the key of its connection in the context of a request.
+type connKey struct{}
+
+func withConn(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, conn)
 }
 
 // ServeHTTP implements http.Handler.
@@ -40,7 +51,9 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 			"start it with --http-name", hostOf(q.Host)))
 	case path.Clean(q.URL.Path) != q.URL.Path: // else a ServeMux would redirect
 		refuse(w, http.StatusNotFound, "there is no such path")
-	case isNamed && (g.users == nil || g.users.accept(q)):
+	case isNamed && g.users == nil:
+		g.serveIfAdmitted(w, q)
+	case isNamed && g.users.accept(q):
 		g.Handler.ServeHTTP(w, q)
 	case isOpen:
 		g.Handler.ServeHTTP(&statusOnly{ResponseWriter: w}, q)
@@ -48,6 +61,17 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 		h.Set("WWW-Authenticate", `Basic realm="zodbrepl", charset="UTF-8"`)
 		refuse(w, http.StatusUnauthorized, "a user and a password are needed")
 	}
+}
+
+func (g *guard) serveIfAdmitted(w http.ResponseWriter, q *http.Request) {
+	if g.admit != nil && !slices.Contains(g.public, q.URL.Path) {
+		if err := g.admit(q.Context(), q.Context().Value(connKey{}).(net.Conn)); err != nil {
+			refuse(w, http.StatusForbidden, fmt.Sprintf("this client is refused: %s\n"+
+				"next: let users log in with the setting http-users; to let anyone read, set public: http", err))
+			return
+		}
+	}
+	g.Handler.ServeHTTP(w, q)
 }
 
 // isNamed reports whether a request is for this server. A foreign page can make its own name stand for the address of

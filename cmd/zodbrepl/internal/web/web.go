@@ -4,8 +4,9 @@
 //
 // It promises: a client that is slow, sends too much or asks nothing keeps no other one from an answer and takes at
 // most 32 descriptors. Only GET and HEAD reach the handler, only under a name of this server, and only with the
-// password if there is one; otherwise an open path shows its status code alone. A browser runs, embeds and stores
-// nothing of an answer unless the handler allows it.
+// password if there is one; otherwise an open path shows its status code alone. Without passwords, a client that is
+// not admitted gets only the public paths. A browser runs, embeds and stores nothing of an answer unless the handler
+// allows it.
 package web
 
 import (
@@ -34,7 +35,10 @@ type Options struct {
 	Users string
 	// Open are paths that answer under any name and without the password: with the status alone, for load balancers.
 	Open []string
-	Log  *slog.Logger
+	// Admit returns why a client gets only the paths in Public, if there are no Users. nil admits all.
+	Admit  func(context.Context, net.Conn) error
+	Public []string
+	Log    *slog.Logger
 }
 
 // Serve answers until stop is called. It returns an error if it cannot listen, or cannot use a file.
@@ -52,7 +56,7 @@ func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err err
 			Remedy("find the process that uses the port (ss -ltnp)\notherwise give another port")
 	}
 	o.Log.Info("listening for HTTP requests", "address", l.Addr())
-	if a, ok := l.Addr().(*net.TCPAddr); o.Cert == "" && !(ok && a.IP.IsLoopback()) {
+	if a, ok := l.Addr().(*net.TCPAddr); o.Users != "" && o.Cert == "" && !(ok && a.IP.IsLoopback()) {
 		o.Log.Warn("other hosts can reach this address, and there is no TLS: anyone on the network path can read "+
 			"the responses and the password; give --tls-cert and --tls-key", "address", l.Addr())
 	}
@@ -74,7 +78,8 @@ func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err err
 }
 
 func newServer(h http.Handler, o Options) (*http.Server, error) {
-	g := &guard{Handler: h, open: o.Open, names: map[string]bool{"localhost": true}}
+	g := &guard{Handler: h, open: o.Open, admit: o.Admit, public: o.Public,
+		names: map[string]bool{"localhost": true}}
 	host, err := os.Hostname()
 	if err != nil {
 		return nil, err
@@ -87,6 +92,7 @@ func newServer(h http.Handler, o Options) (*http.Server, error) {
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 5 * time.Second,
 		WriteTimeout: 30 * time.Second, IdleTimeout: 30 * time.Second, MaxHeaderBytes: 8 << 10,
 		ErrorLog: slog.NewLogLogger(o.Log.Handler(), slog.LevelDebug)}
+	srv.ConnContext = withConn
 	srv.Protocols.SetHTTP1(true) // a connection of HTTP/2 is many
 	if o.Users != "" {
 		if g.users, err = newUsers(o.Users, o.Log); err != nil {

@@ -269,10 +269,14 @@ func TestARenewedCertificateIsUsedAtOnce(t *testing.T) {
 	require.NotContains(t, s.send(t, "GET / HTTP/1.0\r\n\r\n"), "secret", "without TLS")
 }
 
-func TestAnAddressThatFacesANetworkWithoutTLSIsWarnedOf(t *testing.T) {
+func TestAPasswordThatCrossesANetworkWithoutTLSIsWarnedOf(t *testing.T) {
+	hash, err := bcrypt.GenerateFromPassword([]byte("pw"), bcrypt.MinCost)
+	require.NoError(t, err)
+	users := filepath.Join(t.TempDir(), "users")
+	require.NoError(t, os.WriteFile(users, append([]byte("ann:"), hash...), 0o600))
 	for address, warns := range map[string]bool{"127.0.0.1:0": false, "0.0.0.0:0": true} {
 		var log bytes.Buffer
-		stop, err := Serve(context.Background(), http.NotFoundHandler(), Options{Address: address,
+		stop, err := Serve(context.Background(), http.NotFoundHandler(), Options{Address: address, Users: users,
 			Log: slog.New(slog.NewTextHandler(&log, nil))})
 		require.NoError(t, err)
 		stop()
