@@ -182,10 +182,6 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 		err = r.file(ctx)
 	}
 	r.res.Newest = r.res.LastTID != 0 && r.res.Size == r.plan.End
-	if last := r.res.LastTID; err == nil && r.At.Named && last != 0 && last != r.At.TID {
-		r.Log.Warn("no transaction that is backed up has this tid: recovering up to the last earlier transaction",
-			"tid", r.At.TID)
-	}
 	if err == nil && r.At.TID == 0 && r.res.Newest && r.scratch == "" && (r.Output != "" || r.Stdout != nil) {
 		r.warnOfFailover()
 	}

@@ -56,7 +56,8 @@ that went back to a snapshot continues the history of its target.
 
 At a terminal, without --at, recover shows the last transactions and asks for
 the recovery point. It never asks that with --json, --dry-run or --stdout.
-Without time-zone, a host that is not in UTC asks for the zone of a time.
+Without time-zone, a host that is not in UTC asks for the zone of a time, or
+refuses it. A time in the future and a tid that no backup has are refused.
 
 With --blobs, the blobs are in DIR before DATA.FS refers to them. Blobs that
 DIR already has with the right size are not copied, and only --deep reads
@@ -80,7 +81,7 @@ Data.fs, it warns of those.
 --if-missing is for every start of a server. It recovers a missing or empty
 DATA.FS from the most recent of the repository and its targets. If one of
 them does not exist or cannot be read, recover fails, so no server starts
-empty. It also fails if DATA.FS is cut off within a backed-up transaction,
+empty. It also fails if DATA.FS is missing backed-up transactions,
 or if its blob directory is lost. Like --in-place, it appends the empty
 transactions for ZEO clients.`,
 		Example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +

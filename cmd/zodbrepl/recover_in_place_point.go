@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/copysearch"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/backend"
@@ -114,7 +115,7 @@ func (p *inPlace) locateUnsaved(ctx context.Context) (res restore.RecoverResult,
 		at = catalog.MomentOf(*p.point)
 	}
 	end, count := lastUpTo(ctx, p.output, first, at.TID)
-	if count == 0 || at.Named && end.TID != at.TID {
+	if count == 0 || at.Named && end.TID != at.TID || at.BeforeTID && !p.isTransaction(ctx, *p.point) {
 		return res, false
 	}
 
@@ -123,6 +124,12 @@ func (p *inPlace) locateUnsaved(ctx context.Context) (res restore.RecoverResult,
 	res.At, res.LastTID, res.LastTime, res.IsLastRead = at, end.TID, end.TID.Time(), true
 	res.Size, res.Transactions, res.Newest = end.End(), res.Transactions+count, end.TID == last
 	return res, res.Chain != ""
+}
+
+// isTransaction reports whether the tid of a value is that of a commit of the site, without a look at its backups.
+func (p *inPlace) isTransaction(ctx context.Context, v moment.Value) bool {
+	_, has, _ := copysearch.FindInData(ctx, p.output, v.TID)
+	return has || v.IsKnown || copysearch.IsOfOtherDatabase(ctx, &p.Common, v.TID)
 }
 
 // lastUpTo counts the transactions of a Data.fs from first up to a tid, and returns the last one. 0 means no limit.

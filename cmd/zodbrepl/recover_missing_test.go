@@ -21,6 +21,6 @@ func TestNoServerStartsOnATargetsStateWhileTheRepositoryIsNotMounted(t *testing.
 	unmount()
 	s.loseRepository()
 	require.NoError(t, os.Remove(s.data))
-	require.Contains(t, s.run(75, "recover --if-missing"), "nothing is mounted there")
+	require.Contains(t, s.run(1, "recover --if-missing"), "nothing is mounted there")
 	require.NoFileExists(t, s.data)
 }
