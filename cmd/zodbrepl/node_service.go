@@ -9,13 +9,17 @@ import (
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/service"
+	"zodbrepl/cmd/zodbrepl/internal/setup/units"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/finding/triage"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
 	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
 )
 
 // announced makes a command that runs until it is stopped publish its settings, so that check notices a change of the
@@ -78,6 +82,41 @@ func (o observed) assessRunning(v *monitor.Verdict, running service.Record) {
 		addFinding(v, monitor.Finding{Level: triage.Warning, Next: fault.Text(next),
 			Text: name + " still runs with the earlier value of " + strings.Join(changed, ", ") + " in " + r.Config})
 	}
+}
+
+// assessUnattended adds why nobody may hear of a problem, or back up the next commit. Cron and a monitoring system may
+// do both, so that is a problem only if the service has stopped, and no other backups have followed.
+func (o observed) assessUnattended(ctx context.Context, r *render.Checked, running service.Record, now time.Time) {
+	s := r.Status
+	if running.HasNoAlert {
+		r.Caveat = render.Caveat{Text: "the service has no alert: it reports a problem to nobody",
+			Next: fault.Stepf("as root: %s", o.initStep("--mail", "ADDRESS", "--ping", "URL"))}
+	}
+	isMaster := s.Data != "" && s.Role != string(node.Standby) && s.InOrder()
+	if running.Command != "" || !isMaster || s.Live != nil && *s.Live {
+		return
+	}
+
+	const effect = ": only cron or a timer can make backups"
+	hasRun, _ := timeout.Get(ctx, app.Briefly(o.Data), func() (bool, error) { return service.HasRun(o.Data), nil }, nil)
+	start := fault.Text("start it; under systemd: systemctl start " + units.Name(cmp.Or(o.Storage, "NAME")))
+	switch last := s.Run(hints.Backups).Began; {
+	case !hasRun:
+		r.Caveat = render.Caveat{Text: "no service is running" + effect}
+	case last.IsZero() || now.Sub(last) <= o.maxAge/2:
+		r.Caveat = render.Caveat{Text: "the service is stopped" + effect, Next: start}
+	default:
+		addFinding(&r.Verdict, monitor.Finding{Level: triage.Warning, Next: start,
+			Text: "the service is stopped, and no backup has run since " + fault.Time(last.Truncate(time.Second))})
+	}
+}
+
+// initStep returns a command line of init for the configuration of the node.
+func (o observed) initStep(args ...any) fault.Command {
+	if config := o.Advisor().Config; config != "" {
+		args = append(args, "-o", config)
+	}
+	return fault.Run("init", args...)
 }
 
 // changedSettings returns the settings that the configuration has changed since a running command has read them.

@@ -76,25 +76,24 @@ func TestOnlyTheServiceMakesAKeyThatCannotBeKeptAFailure(t *testing.T) {
 	s.run(0, "rejoin --key out/typed.key")
 }
 
-func TestStatusNotesARecoveryKeyWhileItIsOnTheMaster(t *testing.T) {
+func TestCheckWarnsOfARecoveryKeyWhileItIsOnTheMaster(t *testing.T) {
 	s := newOffsite(t, "encrypted directory")
 	const note = "which is still on this master"
 	s.configure("targets: ['READ']")
 	s.run(0, "backup")
 	require.NotContains(t, s.run(0, "status"), note, "a key that is in use must stay")
 
-	s.configure("targets: ['WRITE']")
-	status := s.run(0, "status")
-	require.Regexp(t, `^OK `, status)
-	require.Contains(t, status, note)
-	require.Contains(t, status, "zodbrepl init --key COPY\n")
+	s.configureVerbatim("targets: ['WRITE']")
+	checked := s.requireLevel(1)
+	require.Contains(t, checked, note)
+	require.Contains(t, checked, "zodbrepl init --key COPY\n")
 
 	t.Setenv("ZODBREPL_CONFIG", "")
 	step := "init --key COPY -o " + site.Absolute("site.yaml")
 	require.Contains(t, s.run(0, "status --config site.yaml"), step)
 	require.NoError(t, os.WriteFile("out/copy.key", s.read("keys/recovery.key"), 0o600))
 	s.run(0, strings.Replace(step, "COPY", "out/copy.key", 1))
-	require.NotContains(t, s.run(0, "status --config site.yaml"), note)
+	s.run(0, "check --config site.yaml")
 
 	s.run(0, "keygen -o out/other")
 	require.NoError(t, os.Rename("out/other/recovery.key", "keys/recovery.key"))

@@ -217,7 +217,7 @@ func TestStatusNotesACopyThatNobodyPrunes(t *testing.T) {
 	require.Equal(t, 2, noted(""), "another host may have a policy for the bucket")
 	require.Equal(t, 3, noted("keep-last: 1"))
 	require.Contains(t, s.run(0, "status"), "repo is never pruned: 2 chains expired")
-	s.run(0, "check")
+	s.run(0, "check --max-audit-age 0d") // no backup has run
 
 	s.run(0, "prune -r TARGET --keep-last 100 --config other.yaml")
 	s.run(0, "prune -r READ --keep-daily 2 --config other.yaml")

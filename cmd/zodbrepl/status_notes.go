@@ -31,15 +31,6 @@ func (o observed) siteNotes(ctx context.Context, s monitor.Status, st node.State
 	if st.Role == node.Standby || o.DB.Configured.Data == "" {
 		return nil
 	}
-	if path, target := o.DB.SpareRecoveryKey(); path != "" {
-		confirm := fault.Run("init", "--key", "COPY")
-		if config := o.Advisor().Config; config != "" {
-			confirm = confirm.With("-o", config)
-		}
-		step := fault.Stepf("copy it to two places that survive the loss of this site, then as root: %s", confirm)
-		notes = append(notes, coverage.Note{Kind: "recovery-key", Repository: target.Name, Remedy: step,
-			Message: "can be recovered only with " + path + ", which is still on this master"})
-	}
 
 	repo := backend.Dir(o.DB.Repository.Local())
 	if repo == "" || len(s.Copies) == 0 || s.Copies[0].Problem != "" { // the directory may be unresponsive

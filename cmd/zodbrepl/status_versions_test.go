@@ -96,9 +96,7 @@ func TestStatusAndPruneSayThatABucketKeepsVersions(t *testing.T) {
 		<Filter><Prefix>site/</Prefix></Filter><NoncurrentVersionExpiration><NoncurrentDays>35</NoncurrentDays>
 		</NoncurrentVersionExpiration></Rule></LifecycleConfiguration>`})
 	require.NotContains(t, s.run(0, "status"), "old versions")
-	notes := s.statusJSON("").Notes
-	require.Len(t, notes, 1)
-	require.Equal(t, "recovery-key", notes[0].Kind)
+	require.Empty(t, s.statusJSON("").Notes)
 
 	s.bucket.Intercept(nil)
 	require.Contains(t, s.run(0, "status"), "keeps what prune removes as old versions")

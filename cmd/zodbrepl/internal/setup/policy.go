@@ -82,14 +82,8 @@ func (p sitePolicy) rulesFor(target site.Address) (own []siterecord.Rule) {
 	return own
 }
 
-// policyText returns the settings for monitoring, full backups and retention that a database does not inherit.
+// policyText returns the settings for full backups and retention that a database does not inherit.
 func (c policyChooser) policyText(ctx context.Context, has config.Storage) (text string) {
-	if app.First(has, "max-audit-age") == "" {
-		text += "# check warns if the backups have not audited a copy for so long.\nmax-audit-age: 3d\n"
-	}
-	if app.First(has, "max-copy-verify-age") == "" {
-		text += "# check warns if verify has not read from a copy for so long.\nmax-copy-verify-age: 30d\n"
-	}
 	if app.First(has, "full-every") == "" {
 		text += "# A full backup begins a new chain, so that old chains can be removed.\nfull-every: 30d\n"
 	}

@@ -1,0 +1,32 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/incremental/finding/triage"
+	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/timeout"
+	"zodbrepl/restore/monitor"
+	"zodbrepl/restore/node"
+)
+
+// recoveryKeyFindings warns of a recovery.key that would be lost with the master. init removes it when it sees a copy.
+func (o observed) recoveryKeyFindings(ctx context.Context, s monitor.Status) []monitor.Finding {
+	if s.Role == "" || s.Role == string(node.Standby) || o.DB.Configured.Data == "" {
+		return nil
+	}
+	confirm := o.initStep("--key", "COPY")
+	found, _ := timeout.Get(ctx, app.Briefly("the keys"), func() ([]monitor.Finding, error) {
+		path, target := o.DB.SpareRecoveryKey()
+		if path == "" {
+			return nil, nil
+		}
+		return []monitor.Finding{{Level: triage.Warning,
+			Text: fmt.Sprintf("%s can be recovered only with %s, which is still on this master", target.Name, path),
+			Next: fault.Stepf("copy it to two places that survive the loss of this site, then as root: %s", confirm),
+		}}, nil
+	}, nil) // the target reports a key that cannot be read
+	return found
+}
