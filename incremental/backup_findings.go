@@ -156,7 +156,8 @@ func (r *run) conclude(ctx context.Context, seen observation, done outcome, err 
 		if done.prev == nil && done.report != nil && !done.report.IsMendable() {
 			done.header = nil
 		}
-		res.Damage = cmp.Or(done.header, done.alteredError(*seen.tip.last), done.tail, r.blobs.Misnamed)
+		res.Damage = cmp.Or(done.header, done.alteredError(*seen.tip.last), done.tail, r.blobs.Misnamed,
+			r.blobs.Larger)
 	} else if done.report != nil && !errors.Is(err, fault.Diverged) && ctx.Err() == nil {
 		err = failed(done.report.Err())
 	}

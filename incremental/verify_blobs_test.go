@@ -134,7 +134,7 @@ func TestVerifyFindsADamagedBlobInABlobDirectory(t *testing.T) {
 	_, err = verify.Repository(t.Context(), w.repo, verify.Options{Blobs: w.dir})
 	require.ErrorIs(t, err, fault.Corrupt)
 	require.ErrorContains(t, err, w.file(id))
-	require.Contains(t, fault.Next(err), "recover -r "+string(w.repo)+" --blobs "+w.dir+" --deep")
+	require.Contains(t, fault.Next(err), "recover -r "+string(w.repo)+" --blobs "+w.dir+" --skip-missing-blobs")
 
 	writeFile(t, w.file(id), content)
 	require.NoError(t, os.Chmod(w.file(id), 0))

@@ -74,8 +74,11 @@ type RecoverResult struct {
 	// Blobs counts the blobs that the moment names and the blob directory has; with DryRun, that the repository has.
 	Blobs     int64 `json:"blob_count"`
 	BlobBytes int64 `json:"blob_bytes"`
-	// UnreadBlobs counts those of them that the directory had already, and whose size alone was compared.
+	// UnreadBlobs counts those of them that the directory had already, and of which no backup has a hash.
 	UnreadBlobs int64 `json:"unread_blob_count,omitempty"`
+	// HasUncomparedBlobs is true if InPlace has left blobs unread, since no server could start meanwhile. The caller
+	// compares them by a recovery without an output, when it has released the lock.
+	HasUncomparedBlobs bool `json:"-"`
 	// LackingBlobs counts those that the repository lacks.
 	LackingBlobs int64 `json:"lacking_blob_count,omitempty"`
 	// ReplacedBlobs counts those that only the old output named, and that were moved to <BlobDirectory>.replaced.
@@ -101,7 +104,8 @@ type RecoverResult struct {
 //
 // The blobs that the moment names are in the blob directory before the output names them. Only then those that the
 // output does not name any more are moved out, or removed with such an earlier recovery. So the output has all its
-// blobs at any time.
+// blobs at any time. Last, when a server may start, the blobs that the directory had with the right size are read, and
+// replaced if they differ. After an error of that step, the output is recovered.
 func Recover(ctx context.Context, o RecoverOptions) (RecoverResult, error) {
 	r := newRecovery(o, "")
 	err := r.run(ctx)
@@ -185,6 +189,9 @@ func (r *recovery) attempt(ctx context.Context) (err error) {
 	if err == nil && r.At.TID == 0 && r.res.Newest && r.scratch == "" && (r.Output != "" || r.Stdout != nil) {
 		r.warnOfFailover()
 	}
+	if err == nil && r.present != nil {
+		return cmp.Or(r.present.finish(ctx), r.reportInherited())
+	}
 	return cmp.Or(err, r.reportInherited())
 }
 
@@ -257,6 +264,7 @@ type recovery struct {
 	unverified error // why they are copied without it; see rescue
 
 	blobCounter *streams.FileCounter // from the beginning of bringBlobs on
+	present     *presentBlobs        // nil: no blob was put into a directory
 	marksBlobs  bool                 // the blob directory is marked as incomplete while blobs are copied
 
 	lackTID  filestorage.TID             // of the oldest blob that the repository lacks

@@ -135,12 +135,12 @@ func TestAPlaceholderNeverReplacesTheRealBlob(t *testing.T) {
 		success(t, on("backup")...)
 		serverRuns(t, s.data)
 		require.NoError(t, os.WriteFile(path, []byte("real"), 0o640))
-		success(t, on("backup", "--deep")...)
+		require.Contains(t, failure(t, on("backup", "--deep")...), "larger than its backup")
 		said := failure(t, on("check")...)
 		require.Contains(t, said, "larger than its backup")
 
 		restore := suggestion(t, said, "if the backup is correct")
-		require.Contains(t, outputOf(t, append(restore, "--deep")...), "the backup of a blob is empty")
+		require.Contains(t, failure(t, restore...), "larger than its backup")
 		require.Equal(t, "real", contentOf(t, path))
 
 		require.NoError(t, os.Mkdir("EMPTY-DIR", 0o750))

@@ -60,13 +60,13 @@ Without time-zone, a host that is not in UTC asks for the zone of a time, or
 refuses it. A time in the future and a tid that no backup has are refused.
 
 With --blobs, the blobs are in DIR before DATA.FS refers to them. Blobs that
-DIR already has with the right size are not copied, and only --deep reads
-them. If a blob is missing from the repository, nothing is replaced (exit
+DIR already has with the right size are verified last, when the server may
+start. If a blob is missing from the repository, nothing is replaced (exit
 code 4). Blobs that only the replaced DATA.FS referred to are moved to
 DIR.replaced; --in-place removes those that are backed up. Without --output,
 recover only restores the blobs that are missing from DIR; a server may be
 using DIR meanwhile. A file in DIR that differs from its backup is renamed to
-*.quarantine, but an empty backup replaces no file.
+*.quarantine. If the backup is only its beginning, it stays (exit code 4).
 
 If DATA.FS is the configured Data.fs, DIR is by default the configured blob
 directory. The blob directory of another configured database is refused.
@@ -131,12 +131,12 @@ func (o *recoverOptions) Flags() []cli.Flag {
 		app.TextFlag(&o.Blobs, "blobs", "",
 			"also recover the blobs, into `DIR`: the blob directory of DATA.FS, and of no other Data.fs"),
 		app.BoolFlag(&o.NoBlobs, "no-blobs", "recover only Data.fs, also if it refers to blobs"),
-		app.BoolFlag(&o.deep, "deep", "read the blobs that DIR has already, and replace those that differ from the "+
-			"repository's; without --deep, only sizes are compared"),
+		app.BoolFlag(&o.deep, "deep", "verify the blobs that DIR has already before DATA.FS is replaced, and not "+
+			"afterwards"),
 		app.BoolFlag(&o.SkipMissingBlobs, "skip-missing-blobs",
 			"skip blobs that are missing from the repository, and list them"),
 		app.BoolFlag(&o.BlobLink, "blob-link", "hard-link blobs into DIR instead of copying them, if it is on the "+
-			"file system of the repository. They are not read, and damage to a blob then also damages its backup"),
+			"file system of the repository. Damage to a blob then also damages its backup"),
 		o.DryRunFlag(),
 		app.BoolFlag(&o.stdout, "stdout", "write the Data.fs to standard output"),
 		app.QueueSizeFlag(&o.QueueSize), o.JobsFlag(), o.JSONFlag(), o.VerboseFlag(),
@@ -258,6 +258,7 @@ func (o *recoverOptions) recoverWith(ctx context.Context, r restore.RecoverOptio
 	}
 	var done func()
 	r.Progress, r.Blobs.Progress, done = out.SiteProgress("recover")
+	r.Blobs.OnRecovered = func() { announceComparison(out, r.Output) }
 	res, err := restore.Recover(ctx, r)
 	res.Newest = res.Newest && !branch.Is(r.Source)
 	if done(); err == nil {
@@ -351,8 +352,8 @@ func printRecovery(w io.Writer, r restore.RecoverResult) {
 		plain.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
 	}
 	if r.UnreadBlobs > 0 {
-		plain.Fprintf(w, "%s already had %s with the right size, not read: --deep compares the "+
-			"content\n", r.BlobDirectory, fault.Count(r.UnreadBlobs, "blob"))
+		plain.Fprintf(w, "%s already had %s that no backup can verify\n", r.BlobDirectory,
+			fault.Count(r.UnreadBlobs, "blob"))
 	}
 	if r.LackingBlobs > 0 {
 		plain.Fprintf(w, "missing from the repository: %s\n", fault.Count(r.LackingBlobs, "blob"))

@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/node"
 )
 
@@ -16,6 +18,14 @@ func (o *recoverOptions) watchedBlobs(ctx context.Context) *node.Blobs {
 	}
 	st, _, _ := node.ReadState(ctx, o.output) // the recovery reports a state that cannot be read
 	return st.Blobs
+}
+
+// announceComparison tells a person who waits for a recovery that the site need not wait for the rest.
+func announceComparison(out *ui.Console, data string) {
+	if ui.IsTerminal(out.Stderr) && !out.JSON {
+		plain.Fprintf(out.Stderr, "%s is recovered, and ZEO may start now; verifying the blobs that were in place\n",
+			data)
+	}
 }
 
 // refuseForeignBlobs refuses the blob directory of another database of the configuration: the two have the same oids,

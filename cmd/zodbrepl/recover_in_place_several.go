@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -47,12 +48,16 @@ func runSeveralInPlace(ctx context.Context, r *app.Request) error {
 	var databases []integrity.Database
 	for _, p := range all {
 		p.withdraw(ctx)
+		p.release()
 		databases = append(databases, integrity.Database{Name: p.Storage, Path: p.output})
 	}
-	if err != nil || all[0].DryRun {
-		return err
+	if err == nil && !all[0].DryRun {
+		err = reportFit(ctx, databases, out)
 	}
-	return reportFit(ctx, databases, out)
+	for _, p := range all {
+		err = cmp.Or(err, p.compareBlobs(ctx))
+	}
+	return err
 }
 
 // prepareSeveral finds what would stop one database before another is changed. A database with a hook is only examined

@@ -277,7 +277,6 @@ func (r *repozo) makeData(ctx context.Context) error {
 		r.tell("read increment %s", s)
 	}
 	if r.verbose {
-		res.UnreadBlobs = 0 // that line suggests --deep, which repozo does not have
 		printRecovery(r.stderr, res)
 	}
 	return nil

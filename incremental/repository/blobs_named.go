@@ -79,6 +79,13 @@ func (n *BlobNames) All() iter.Seq2[blob.Blob, error] {
 	return n.ids.All
 }
 
+// Index returns a number below Len that only this blob has, and whether a record names the blob. All must have been
+// called since the last Add.
+func (n *BlobNames) Index(id blob.ID) (int, bool) {
+	i := n.ids.Find(id)
+	return i, i < n.ids.Len() && *n.ids.At(i) == id
+}
+
 // Described is All with what a sorted list tells of the blobs.
 func (n *BlobNames) Described(known iter.Seq2[blob.Blob, error]) iter.Seq2[blob.Blob, error] {
 	n.All()

@@ -281,7 +281,7 @@ func (c *blobCheck) reportDirectory() {
 			fault.Count(c.damaged, "damaged or unreadable blob")).Because(c.firstErr).
 			Remedy("restore the blobs from the repository, which renames the files that differ to *.quarantine (the "+
 				"server may keep running): %s",
-				fault.Run("recover", "-r", c.repo.Source(), "--blobs", c.Blobs, "--deep", "--skip-missing-blobs"))
+				fault.Run("recover", "-r", c.repo.Source(), "--blobs", c.Blobs, "--skip-missing-blobs"))
 		c.found.blobContent = err
 		if !c.found.compared { // a pack explains the missing blobs, but not these
 			c.found.compared, c.found.blobSizes = true, err

@@ -107,34 +107,36 @@ func (r *dataRepair) damagedBlobs(ctx context.Context, tree *blob.Tree, incs []r
 	if err != nil {
 		return nil, err
 	}
-	errDamaged := errors.New("damaged")
+	errDamaged, errLonger := errors.New("damaged"), errors.New("longer")
 	check := func(ctx context.Context, b blob.Blob) error {
 		has, err := tree.Has(b)
 		if b.TID > last || b.State == blob.Packed || err != nil || has && b.State != blob.Stored {
 			return err
 		}
-		if has {
-			err = blob.Check(ctx, tree, b)
-		}
-		if !has || errors.Is(err, fault.Corrupt) {
+		if b.State != blob.Stored {
 			return errDamaged
 		}
-		return err
+		switch match, err := tree.Compare(ctx, b, nil); {
+		case err != nil, match == blob.Same:
+			return err
+		case match == blob.Longer:
+			return errLonger
+		}
+		return errDamaged
 	}
 	var done, bytes int64
 	for b, err := range blob.Parallel(ctx, repository.AllBlobs(ctx, src, incs), blobJobs, check) {
 		if err == errDamaged {
 			r.res.damaged(b.OID)
 		}
-		switch fi, _ := os.Stat(tree.Path(b.ID)); {
+		switch {
 		case err == nil:
+		case err == errLonger:
+			r.res.leave(repository.LargerBlobError(tree.Path(b.ID), src.String(), r.Path, r.Blobs))
 		case err != errDamaged:
 			return nil, err
 		case b.State != blob.Stored:
 			r.res.leave(unsaved(tree, b.ID))
-		case b.Size == 0 && fi != nil && fi.Size() > 0: // the backup may be that of a placeholder
-			r.res.leave(fault.New(nil, "the backup of %s is empty, and the file is not", tree.Path(b.ID)).
-				Remedy("%s", repository.LargerBlobStep(src.String(), r.Path, r.Blobs)))
 		default:
 			bad = append(bad, b)
 		}

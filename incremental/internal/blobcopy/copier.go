@@ -11,6 +11,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"os"
 	"slices"
 	"sort"
 	"sync"
@@ -52,6 +53,10 @@ type Copier struct {
 
 	// Misnamed is set when a damaged record names a blob that never existed. The backup goes on.
 	Misnamed error
+	// Larger is set by Examine while the file of a blob is larger than its backup, so that it is not backed up.
+	Larger error
+
+	larger atomic.Pointer[blob.Blob] // such a blob that the run has met: Examine may not get as far
 
 	transformed bool // a record of a new increment is
 	searched    bool // by FindUnstored
@@ -146,10 +151,10 @@ func (c *Copier) Store(ctx context.Context, job Job) (res Copied, err error) {
 		if bl.State == blob.Stored && !has && isWhole {
 			lost.Add(1)
 		}
-		if has && differs(from, bl) && different.Add(1) <= namedLacking {
+		if has && differs(from, bl) && !c.noteLarger(from, bl) && different.Add(1) <= namedLacking {
 			c.Log.Warn("a blob and its backup differ in size, so one of them is damaged",
 				"file", from.Path(bl.ID), "repository", store.Path(bl.ID),
-				"next", repository.LargerBlobStep(c.Repository.String(), c.Live, c.Directory))
+				"next", repository.RestoreBlobsStep(c.Repository.String(), c.Directory))
 		}
 		if has {
 			counter.Moved(bl.Size)
@@ -198,6 +203,16 @@ func differs(dir directory, bl blob.Blob) bool {
 	same, err := dir.Has(bl)
 	any, _ := dir.Has(blob.Blob{ID: bl.ID, State: blob.Elsewhere})
 	return err == nil && !same && any
+}
+
+// noteLarger reports whether the blob directory has a larger file than a stored blob, and tells Examine of it.
+func (c *Copier) noteLarger(dir directory, bl blob.Blob) bool {
+	fi, err := os.Stat(dir.Path(bl.ID))
+	isLarger := err == nil && fi.Mode().IsRegular() && fi.Size() > bl.Size
+	if isLarger {
+		c.larger.CompareAndSwap(nil, &bl)
+	}
+	return isLarger
 }
 
 // isStored reports whether the repository has the content of a listed blob: by its size, with Options.Deep by its

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -98,15 +96,21 @@ func (c *Copier) lookAtBlobs(ctx context.Context, done Backup) {
 		c.nameEmptied(ctx, from, done)
 	}
 	isBack := last.Lacking > 0 && from.hasWhole(blob.Blob{ID: last.First, State: blob.Stored, Size: last.Size})
-	isGone := last.Larger && !from.hasAny(last.First)
+	isLarger := last.Larger && last.Chain == look.Chain &&
+		c.noteLarger(from, blob.Blob{ID: last.First, State: blob.Stored, Size: last.Size})
+	isChanged := last.Larger && !isLarger || !last.Larger && c.larger.Load() != nil
+	defer func() { c.Larger = c.largerError(from) }()
 	isCleared := last.Lacking > 0 && !c.Knows(finding.DamagedBlobs) // by another command, or by hand
 	isOfOther := last.Lacking == 0 && slices.ContainsFunc(c.Findings.All(), func(f finding.Finding) bool {
 		return f.Kind == finding.DamagedBlobs && f.Depth == finding.Broad
 	})
-	if last.Covers(look) && !isBack && !isGone && !isCleared && !isOfOther && !c.Deep {
+	if last.Covers(look) && !isBack && !isChanged && !isCleared && !isOfOther && !c.Deep {
 		return
 	}
 	all, err := c.compareBlobs(ctx, from, done.Last, &look)
+	if bl := c.larger.Load(); bl != nil {
+		look.First, look.Size, look.Larger, look.Lacking = bl.ID, bl.Size, true, max(look.Lacking, 1)
+	}
 	if err == nil && look.Lacking > 0 {
 		err = mustBeUnpacked(done.Source)
 	}
@@ -121,10 +125,13 @@ func (c *Copier) lookAtBlobs(ctx context.Context, done Backup) {
 	}
 	problem := look.Err(c.Repository)
 	if look.Larger {
-		path, _ := filepath.Abs(first)
-		problem = fault.New(fault.Corrupt, "%s is larger than its backup, so one of the two is damaged; in all, the "+
-			"blob directory is missing %s or has another size for them", path, fault.Count(look.Lacking, "blob")).
-			Remedy("%s", repository.LargerBlobStep(c.Repository.String(), c.Live, look.Directory))
+		problem = c.largerError(from)
+		if look.Lacking > 1 {
+			problem = fault.New(nil, "the blob directory is missing %s, or has another size for them",
+				fault.Count(look.Lacking, "blob")).Because(problem)
+		} else {
+			why = "" // the backup fails with it
+		}
 	}
 	if all || look.Lacking > 0 {
 		c.Found(ctx, finding.DamagedBlobs, finding.Broad, look.Directory, problem)
@@ -134,6 +141,16 @@ func (c *Copier) lookAtBlobs(ctx context.Context, done Backup) {
 	c.Hint.Warn(c.Log, aboutLook, why, "blobs that Data.fs refers to are missing from the blob directory or have a "+
 		"different size; the repository has them", "data", c.Data, "blobs", look.Lacking, "file", first,
 		"next", fault.NextStep(problem))
+}
+
+// largerError returns the error for the blob of noteLarger; nil if there is none.
+func (c *Copier) largerError(from directory) error {
+	bl := c.larger.Load()
+	if bl == nil {
+		return nil
+	}
+	return repository.LargerBlobError(absolute(from.Path(bl.ID)), c.Repository.String(), c.Live,
+		absolute(c.Directory)).Keeping("the transactions and the other blobs are backed up")
 }
 
 // nameEmptied warns of blobs that the first increment after a boot has brought, and that a power failure may have
@@ -197,9 +214,7 @@ func (c *Copier) compareBlobs(ctx context.Context, from directory, last reposito
 				if look.Lacking++; look.Lacking == 1 {
 					look.First, look.Size = bl.ID, bl.Size
 				}
-				if fi, err := os.Stat(from.Path(bl.ID)); err == nil && fi.Mode().IsRegular() && fi.Size() > bl.Size {
-					look.First, look.Size, look.Larger = bl.ID, bl.Size, true
-				}
+				c.noteLarger(from, bl)
 			case err != nil:
 				return false, err
 			}

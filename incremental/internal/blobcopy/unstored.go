@@ -44,6 +44,7 @@ func (c *Copier) FindUnstored(ctx context.Context, data *filestorage.File, prev 
 		case bl.State == blob.Missing || bl.State == blob.Packed:
 			has = !from.hasAny(bl.ID)
 		case bl.State == blob.Stored && c.Deep:
+			c.noteLarger(from, bl)
 			has, err = c.isStored(ctx, store, bl)
 		}
 		if err == nil && !has {
