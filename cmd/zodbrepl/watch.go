@@ -16,6 +16,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/daemon"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/audit"
 	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/internal/fault"
@@ -83,8 +84,8 @@ the repository, of its status, and, for the watchdog, of its progress.`,
 		SelectedBy: "blobs",
 		Unchanged:  noLoss,
 		Grace:      16, // it writes the index
-		Settings: "data from blobs no-blobs blob-grace master-address:refuse-if-address accept-handover exec " +
-			"interval http zeo zeo-blobs max-lag invalidation-queue-size" + app.PlaceSettings + app.HTTPSettings +
+		Settings: "data from blobs no-blobs blob-link blob-grace master-address:refuse-if-address accept-handover " +
+			"exec interval http zeo zeo-blobs max-lag invalidation-queue-size" + app.PlaceSettings + app.HTTPSettings +
 			app.ZEOSettings,
 		Unused: []app.Unused{
 			{Options: app.ForZEO + " zeo-blobs", Why: "requires --zeo", When: app.Without("zeo")},
@@ -101,10 +102,10 @@ type watchOptions struct {
 	app.Common
 	app.HTTPOptions
 	app.ZEOOptions
-	once, acceptHandover, noBlobs         bool
-	interval, blobGrace, maxLag, maxQuiet time.Duration
-	refuseIfAddress                       []string
-	exec, zeoBlobs                        string
+	once, acceptHandover, noBlobs, blobLink bool
+	interval, blobGrace, maxLag, maxQuiet   time.Duration
+	refuseIfAddress                         []string
+	exec, zeoBlobs                          string
 }
 
 func (o *watchOptions) Flags() []cli.Flag {
@@ -123,6 +124,8 @@ func (o *watchOptions) Flags() []cli.Flag {
 		app.TextFlag(&o.Blobs, "blobs", "", "the standby's blob directory `DIR`, to which the blobs of each "+
 			"increment are copied first; by default that of the previous run"),
 		app.BoolFlag(&o.noBlobs, "no-blobs", "do not copy blobs: another tool copies them"),
+		app.BoolFlag(&o.blobLink, "blob-link", "hard-link blobs from the repository instead of copying them, if it "+
+			"is on the same file system. Damage to a blob then also damages its backup"),
 		app.TimeFlag(&o.blobGrace, "blob-grace", standby.DefaultBlobGrace,
 			"keep a blob for `TIME` after a pack on the master has removed it"),
 		app.QueueSizeFlag(&o.QueueSize), o.JSONFlag(), o.VerboseFlag(),
@@ -230,6 +233,7 @@ func (o *watchOptions) replayOptions() (w standby.WatchOptions, err error) {
 	w = standby.WatchOptions{Once: o.once, Interval: o.interval, Hint: o.DB.From.Local(),
 		Blobs:           standby.BlobOptions{Directory: o.Blobs, None: o.noBlobs, Grace: o.blobGrace},
 		RefuseIfAddress: o.refuseIfAddress, AcceptHandover: o.acceptHandover, Exec: o.exec, Version: version}
+	w.Blobs.Link = o.blobLink
 	w.Repository = o.DB.AsMaster()
 	if !o.LimitRate.Given {
 		w.Blobs.Store = w.Hint
@@ -256,6 +260,10 @@ func (o *watchOptions) auditBlobs(ctx context.Context, data string, log *slog.Lo
 	}
 	live := audit.Live{Data: data, Blobs: st.Blobs.Directory, Records: auditstate.OfStandby(data), IsStandby: true,
 		IsBeside: !o.once, Log: log}
+	if repo := o.DB.From.Local(); repo != "" {
+		defer live.Separate(ctx, audit.Links{Repository: backend.Dir(repo), AreWanted: o.blobLink,
+			Reserve: o.DB.Reserve()})
+	}
 	if !live.IsDue(ctx) {
 		return
 	}

@@ -32,6 +32,7 @@ const (
 	LostTransactions  Kind = "lost-transactions" // that the repository has, and Data.fs had
 	DamagedBlobs      Kind = "damaged-blobs"     // in the blob directory; the repository has them
 	UnsavedBlobs      Kind = "unsaved-blobs"     // neither the blob directory nor the repository has them
+	LinkedBlobs       Kind = "linked-blobs"      // they are hard links of their backups, unasked
 	BlobsLeftOut      Kind = "blobs-left-out"    // backup, or watch, was not given the blob directory
 
 	// ReplacedUnderServer: a server commits, or has committed, into a file that is no longer Data.fs.
@@ -60,7 +61,7 @@ func (k Kind) IsOfData() bool {
 // IsOfNode reports whether a kind is about the node that backs up into a repository, and not about the repository.
 func (k Kind) IsOfNode() bool {
 	return k.IsOfData() || k == LostTransactions || k == DamagedBlobs || k == UnsavedBlobs || k == BlobsLeftOut ||
-		k == ReplacedUnderServer || k == DamagedChain || k == UnfinishedBlobAudit
+		k == ReplacedUnderServer || k == DamagedChain || k == UnfinishedBlobAudit || k == LinkedBlobs
 }
 
 // IsWarning reports whether a finding of this kind endangers no data that is backed up. All others are critical.

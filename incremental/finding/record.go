@@ -171,7 +171,8 @@ func (f Finding) here(ctx context.Context) Finding {
 // not do: a later run may examine another repository.
 func (r *Record) write(ctx context.Context, found Finding) (file, error) {
 	dirs := []directory{r.repo}
-	isOfStandby := found.Kind == DamagedBlobs || found.Kind == BlobsLeftOut || found.Kind == AbandonedTransactions
+	isOfStandby := found.Kind == DamagedBlobs || found.Kind == BlobsLeftOut || found.Kind == AbandonedTransactions ||
+		found.Kind == LinkedBlobs
 	if found.Kind.IsOfData() || isOfStandby && r.repo.place == nil { // a standby has no repository
 		dirs = []directory{r.data, r.repo}
 	} else if found.Kind.IsUnfinished() { // its subject says which repository it is about

@@ -27,9 +27,10 @@ type BlobOptions struct {
 	// Directory is the blob directory, which is made when it is missing. "": that of the run before.
 	Directory string
 	None      bool // other means bring the blobs here
-	// Store is the repository that is followed when it is a local directory, whose blobs get a second name here in
-	// place of a copy, where that can be. "": they are copied.
+	// Store is the repository that is followed when it is a local directory. Copies share blocks with it, where the
+	// file system can do that. "": it is none.
 	Store string
+	Link  bool // the blobs of Store get a second name here in place of a copy, where that can be
 	// Grace is how long a blob stays that a pack of the master has removed.
 	Grace time.Duration
 }
@@ -59,10 +60,15 @@ type blobCopier struct {
 
 	lacking  int64 // blobs that a promotion went on without
 	failure  error // why the promotion copies no more blobs
+	isNew    bool  // this run has got another directory than the state had, and has not completed it
 	shared   bool  // the permissions of the blob directory's marks were checked
 	leftOut  bool  // the repository has blobs, and this node has neither a directory nor BlobOptions.None
 	switched bool  // this run has changed State.NoBlobs
 	examined bool  // examine has updated the finding about blobs that are left out
+
+	// compared is the last blob up to which failed attempts have verified the files, so that a retry does not read
+	// them all again. Only the function of disk.ask uses it.
+	compared blob.ID
 }
 
 // useBlobs puts the path of this run's blob directory into st. findDirectory looks at the directory, as a promotion
@@ -92,6 +98,7 @@ func (c *blobCopier) useBlobs(ctx context.Context, st *node.State) error {
 		return nil
 	}
 	st.Blobs = &node.Blobs{Directory: dir}
+	c.isNew = !c.promoting
 	err = c.disk.ask(ctx, dir, blobAnswer, nil, func() error {
 		_, err := filestorage.FindBlobLayout(dir)
 		return err
@@ -137,6 +144,7 @@ func (c *blobCopier) bring(ctx context.Context, state *stateFile, all bool, incs
 	if all {
 		b.Whole = true
 		b.Lacking = 0
+		c.isNew = false
 	}
 	b.Whole = b.Whole && !t.partial
 	b.Lacking = max(0, b.Lacking+t.lacking.Load())
@@ -185,6 +193,10 @@ func (c *blobCopier) copyBlobs(ctx context.Context, state *stateFile, incs []rep
 	}
 	dir := state.current.Blobs.Directory
 	c.logger.Debug("copying blobs", "data", c.data, "directory", dir)
+	known := state.current.Applied.LastTID // this host has copied or written the blobs up to it
+	if c.isNew {
+		known = 0
+	}
 	moved := make(chan struct{}, 1)
 	move := func(int64) {
 		c.observer.Moved()
@@ -209,8 +221,24 @@ func (c *blobCopier) copyBlobs(ctx context.Context, state *stateFile, incs []rep
 		if first.Entry != nil { // the blobs of a journal are all stored, and those of its transactions
 			list = t.stored(list, first.Entry.Data.Begins())
 		}
-		o := blob.Options{Jobs: blobJobs, Link: true, Free: keptFree, Progress: move}
+		compared := c.compared
+		have := func(b blob.Blob) (bool, error) {
+			if b.TID <= known || known == 0 && b.Compare(compared) <= 0 {
+				return tree.Has(b)
+			}
+			match, err := tree.Compare(ctx, b, move)
+			return match == blob.Same, err
+		}
+		o := blob.Options{Jobs: blobJobs, Link: c.options.Link, Free: keptFree, Have: have, Progress: move}
+		isVerified := true // each file so far
 		for b, berr := range tree.Put(ctx, list, from, o) {
+			if berr != nil && isVerified {
+				stays, err := tree.Has(blob.Blob{ID: b.ID, State: blob.Elsewhere})
+				isVerified = !stays && err == nil
+			}
+			if isVerified && b.Compare(c.compared) > 0 {
+				c.compared = b.ID
+			}
 			if berr == nil {
 				t.brought.Add(1)
 				move(0)
@@ -225,6 +253,9 @@ func (c *blobCopier) copyBlobs(ctx context.Context, state *stateFile, incs []rep
 			if _, unusable := errors.AsType[*unusableError](berr); !unusable {
 				return berr
 			}
+		}
+		if err == nil {
+			c.compared = blob.ID{}
 		}
 		return err
 	})
@@ -275,7 +306,7 @@ func (c *blobCopier) blobFault(dir string, b blob.Blob, err error) error {
 	return fault.Unwritable(dir, err, "start watch again unless it is running").Keeping("Data.fs is unchanged")
 }
 
-// blobSource returns the store of the repository. A local one gives files, which can be linked.
+// blobSource returns the store of the repository. A local one gives files, whose blocks or inodes can be shared.
 func (c *blobCopier) blobSource() (blob.Source, io.Closer, error) {
 	if c.options.Store == "" {
 		return blob.In(c.src), io.NopCloser(nil), nil

@@ -61,14 +61,10 @@ func (l Live) Turn(ctx context.Context, src backend.Source, head history.Ref) {
 	if rec.Round.Began.IsZero() {
 		rec.Round = auditstate.Round{Began: now}
 	}
-	limit := max(liveTurn, now.Sub(rec.Due)/6) // a daily job does it all
-	if l.IsBeside {
-		limit = Period
-	}
+	limit := l.limit(now, rec.Due)
 	rec.Tried, rec.Due, rec.Failure = now, now, ""
-	findings := finding.Open(ctx, l.Data, nil)
+	findings := l.findings(ctx)
 	if !l.IsStandby {
-		findings = finding.Open(ctx, "", l.Records.Repository)
 		if e, err := repository.ReadLog(l.Records.Repository).Read(ctx, head.Name); err == nil {
 			findings.For(ctx, finding.Master{Epoch: e.Epoch, Data: e.Entry.Path})
 		}
@@ -88,6 +84,21 @@ func (l Live) Turn(ctx context.Context, src backend.Source, head history.Ref) {
 		findings.Settle(ctx, l.Log, finding.UnfinishedBlobAudit, finding.Broad, l.Blobs, err)
 	}
 	_ = l.Records.Write(ctx, auditstate.Present, rec) // else the turn is repeated
+}
+
+// limit returns the time of a turn.
+func (l Live) limit(now, due time.Time) time.Duration {
+	if l.IsBeside {
+		return Period
+	}
+	return max(liveTurn, now.Sub(due)/6) // a daily job does it all
+}
+
+func (l Live) findings(ctx context.Context) *finding.Record {
+	if l.IsStandby {
+		return finding.Open(ctx, l.Data, nil)
+	}
+	return finding.Open(ctx, "", l.Records.Repository)
 }
 
 var errPacked = errors.New("the chain is no longer that of Data.fs")

@@ -72,6 +72,13 @@ type Record struct {
 	// FirstPoints has the first recovery point of each of a bucket's oldest chains, which saves status a request.
 	FirstPoints map[repository.Stamp]time.Time `json:"first_points,omitempty"`
 	Gap         Gap                            `json:"gap,omitzero"`
+	Links       Links                          `json:"links,omitzero"`
+}
+
+// Links is what is known of hard links between a live blob directory and a repository. The zero value: nothing.
+type Links struct {
+	AreGone bool      `json:"are_gone,omitempty"`
+	Due     time.Time `json:"due_at,omitzero"` // when the next turn at replacing them is due
 }
 
 // Round is an unfinished examination of a whole copy.

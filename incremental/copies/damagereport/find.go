@@ -120,5 +120,6 @@ func isInherited(k finding.Kind) bool {
 // is not among them. An unfinished examination shows no damage, and must not let the disk fill up.
 func needsNoOldBackup(f finding.Finding) bool {
 	return slices.Contains([]finding.Kind{finding.IncompleteEnd, finding.UnorderedTIDs, finding.BlobsLeftOut,
-		finding.UnsavedBlobs, finding.LostTransactions, finding.ReplacedUnderServer}, f.Kind) || f.Kind.IsUnfinished()
+		finding.UnsavedBlobs, finding.LostTransactions, finding.ReplacedUnderServer, finding.LinkedBlobs}, f.Kind) ||
+		f.Kind.IsUnfinished()
 }

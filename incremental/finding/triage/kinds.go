@@ -99,6 +99,7 @@ var recorded = map[string]Kind{
 	"misnamed-blob":          {Level: Critical},
 	"uncompared-data":        {Level: Warning},
 	"damaged-chain":          {Level: Critical},
+	"linked-blobs":           {Level: Warning},
 	"unsaved-blobs":          {Level: Critical},
 	"blobs-left-out":         {Level: Warning},
 

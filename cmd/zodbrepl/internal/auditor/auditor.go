@@ -39,6 +39,8 @@ type Runner struct {
 	To      transport.Options // with the logger
 	Patches bool              // a target takes patches unless its URL says otherwise
 	Retries bool              // see audit.Occasion
+	// BlobLink is the setting blob-link. nil: the command does not have it, and leaves hard links as they are.
+	BlobLink *bool
 
 	// endings has the last outcome of the work on each copy: "" is the repository.
 	endings sync.Map
@@ -134,6 +136,9 @@ func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
 			IsBeside: a.IsLive, Log: s.Log}
 		if audit.BacksUpInto(a.Repo) && live.IsDue(ctx) {
 			live.Turn(ctx, a.Repo, hints.Own(ctx, a.Repo).Log.Head)
+		}
+		if audit.BacksUpInto(a.Repo) && a.BlobLink != nil {
+			live.Separate(ctx, audit.Links{Repository: a.Repo, AreWanted: *a.BlobLink, Reserve: s.Reserve})
 		}
 	}
 	return hasHealed
