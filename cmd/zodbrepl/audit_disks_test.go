@@ -281,7 +281,7 @@ func TestATargetThatIsNotMountedGetsNothing(t *testing.T) {
 			s.swap(s.dir, "disk", "below")
 			s.upload(90, "more")
 			s.later(48 * time.Hour) // the audit is due
-			for _, command := range []string{"backup", "backup --full", "ship", "ship --all", "ship --anew"} {
+			for _, command := range []string{"backup", "backup --full", "ship --all", "ship --anew", "verify"} {
 				s.requireRefused(1, command)
 			}
 			s.requireRefused(2, "check")
