@@ -176,7 +176,7 @@ func (s *site) install() {
 
 func (s *site) makeDirectories(host string) {
 	s.write(host+live+"blobs/.layout", "lawn")
-	s.must(os.Chmod(s.path(host+live+"blobs"), 0o755)) // so a standby's blobs are no hard links
+	s.must(os.Chmod(s.path(host+live+"blobs"), 0o755))
 	for _, dir := range []string{host + repository, host + "/scratch", directory} {
 		s.must(os.MkdirAll(s.path(dir), 0o750))
 	}
