@@ -98,7 +98,8 @@ func (o observed) assessUnattended(ctx context.Context, r *render.Checked, runni
 	}
 
 	const effect = ": only cron or a timer can make backups"
-	hasRun, _ := timeout.Get(ctx, app.Briefly(o.Data), func() (bool, error) { return service.HasRun(o.Data), nil }, nil)
+	limit := app.Briefly(o.Data)
+	hasRun, _ := timeout.Get(ctx, limit, func() (bool, error) { return service.HasRun(o.Data), nil }, nil)
 	start := fault.Text("start it; under systemd: systemctl start " + units.Name(cmp.Or(o.Storage, "NAME")))
 	switch last := s.Run(hints.Backups).Began; {
 	case !hasRun:

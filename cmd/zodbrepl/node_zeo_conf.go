@@ -144,8 +144,8 @@ func readFileStorages(path string) ([]zconfig.Storage, error) {
 	return all, err
 }
 
-// mayBe reports whether the server may take p for an absolute path. Its working directory, its home and its environment
-// are not known, so only the part of p that does not depend on them is compared.
+// mayBe reports whether the server may take p for an absolute path. Its working directory, home and environment are
+// not known, so only the part of p that does not depend on them is compared.
 func mayBe(p zconfig.Path, path string) bool {
 	known := p.Text
 	switch variable := strings.LastIndex(known, anyValue); {

@@ -130,7 +130,7 @@ func (s *offsite) configure(settings string) {
 	if key, err := os.ReadFile("keys/writer.key"); err == nil && strings.Contains(settings, "keys/writer.key") {
 		require.NoError(s.t, os.MkdirAll("master-keys", 0o700))
 		require.NoError(s.t, os.WriteFile("master-keys/writer.key", key, 0o600))
-		settings = regexp.MustCompile(`([/= ])keys/writer.key`).ReplaceAllString(settings, "${1}master-keys/writer.key")
+		settings = regexp.MustCompile(`([/= ])(keys/writer.key)`).ReplaceAllString(settings, "${1}master-$2")
 	}
 	s.configureVerbatim(settings)
 }
