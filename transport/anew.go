@@ -38,7 +38,7 @@ func (s *shipment) checkEmpty(ctx context.Context) error {
 	if err != nil || s.isBegunAnew || repository.HasIncrement(entries) {
 		return err
 	}
-	return s.beginPrivately(ctx)
+	return beginPrivately(ctx, s)
 }
 
 // beginAnew sets the history of the target aside. After a crash it is refused as before, and the next run with Anew

@@ -11,12 +11,12 @@ import (
 
 // beginPrivately is [repository.BeginPrivately] for a target without backups. An encrypted target needs no protection,
 // and a bucket has no modes.
-func (s *shipment) beginPrivately(ctx context.Context) error {
+func beginPrivately(ctx context.Context, s *shipment) error {
 	if backend.AbilitiesOf(s.target).Has(backend.IsEncrypted) {
 		return nil
 	}
 	if remote, ok := backend.StorageOf(s.target).(*sftp.Target); ok {
-		return remote.KeepPrivate(ctx)
+		return sftp.KeepPrivate(ctx, remote)
 	}
 	at, q, _ := parse(s.where) // the target is open, so the name is valid
 	if at.dir == "" {

@@ -64,8 +64,8 @@ func TestAListenerAnswersAnotherUserOnlyIfItIsPublic(t *testing.T) {
 				require.Equal(t, isPublic, isAdmitted(t, otherUser, address), line)
 			} else {
 				require.Equal(t, http.StatusOK, statusFor(t, 0, address, "/"), line)
-				for path, isOpen := range map[string]bool{"/": isPublic, "/transactions": isPublic, "/status": isPublic,
-					"/healthz": true, "/role": true, "/metrics": true} {
+				for path, isOpen := range map[string]bool{"/": isPublic, "/transactions": isPublic,
+					"/status": isPublic, "/healthz": true, "/role": true, "/metrics": true} {
 					isForbidden := statusFor(t, otherUser, address, path) == http.StatusForbidden
 					require.Equal(t, isOpen, !isForbidden, "%s: %s", line, path)
 				}

@@ -38,7 +38,8 @@ func TestNewBackupsAreAsPrivateAsTheirSourceUnlessTheirDirectoryIsShared(t *test
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newOffsite(t, c.kind)
-			for path, mode := range map[string]fs.FileMode{"a": c.site, s.data: c.data, "repo": c.dirs, s.dir: c.dirs} {
+			modes := map[string]fs.FileMode{"a": c.site, s.data: c.data, "repo": c.dirs, s.dir: c.dirs}
+			for path, mode := range modes {
 				require.NoError(t, os.Chmod(path, mode))
 			}
 			s.backup()

@@ -52,7 +52,7 @@ func (b board) serve(ctx context.Context, command string, o app.HTTPOptions,
 	log *slog.Logger) (stop func(), err error) {
 	var sources []gate.Source
 	for _, n := range b.nodes {
-		sources = append(sources, n.PageSource())
+		sources = append(sources, app.PageSource(&n.Common))
 	}
 	if stop, err = o.ServeHTTP(ctx, command, b.Handler(), log, sources...); err != nil {
 		return nil, err

@@ -167,7 +167,7 @@ func runWatch(ctx context.Context, o *watchOptions, out *ui.Console) (any, error
 	if err != nil {
 		return nil, asService(ctx, err)
 	}
-	stop, err := o.ServeHTTP(ctx, o.Command, health.Handler(), log, o.PageSource())
+	stop, err := o.ServeHTTP(ctx, o.Command, health.Handler(), log, app.PageSource(&o.Common))
 	if err != nil {
 		return nil, asService(ctx, err)
 	}

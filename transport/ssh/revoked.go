@@ -148,7 +148,7 @@ func hasCertificate(in cryptobyte.String, cert *ssh.Certificate) (bool, error) {
 }
 
 // anySection reports whether one of the sections revokes the key.
-func anySection(in cryptobyte.String, revokes func(kind uint8, content cryptobyte.String) (bool, error)) (bool, error) {
+func anySection(in cryptobyte.String, revokes func(kind uint8, body cryptobyte.String) (bool, error)) (bool, error) {
 	for !in.Empty() {
 		var kind uint8
 		var content cryptobyte.String

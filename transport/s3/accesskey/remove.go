@@ -37,7 +37,7 @@ func Remove(path string) error {
 	}
 	if err != nil {
 		return fault.New(nil, "cannot remove the stored access key").Because(err).
-			Remedy("revoke the key at the store, and as root: rm %s", fault.Quote(path))
+			Remedy("revoke the key at the store; the file opens nothing then")
 	}
 	return nil
 }

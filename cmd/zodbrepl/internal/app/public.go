@@ -48,7 +48,7 @@ func (p *Public) admission(listener string, sources []gate.Source) (func(context
 }
 
 // PageSource returns what the status page and its search read.
-func (c *Common) PageSource() gate.Source {
+func PageSource(c *Common) gate.Source {
 	return gate.Source{Data: c.Data, Files: []string{c.Data},
 		Repositories: []site.Address{c.DB.Repository, c.DB.From}}
 }

@@ -45,3 +45,16 @@ func (c *clients) follow(conn net.Conn, state http.ConnState) {
 		c.ended.Signal()
 	}
 }
+
+// of returns the connection of a request, or nil if it was closed for a newer one.
+func (c *clients) of(q *http.Request) net.Conn {
+	local := q.Context().Value(http.LocalAddrContextKey).(net.Addr).String()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, conn := range c.conns {
+		if conn.RemoteAddr().String() == q.RemoteAddr && conn.LocalAddr().String() == local {
+			return conn
+		}
+	}
+	return nil
+}

@@ -22,15 +22,9 @@ type guard struct {
 	open  []string
 	users *users // nil: no password is needed
 
-	admit  func(context.Context, net.Conn) error // see Options
-	public []string
-}
-
-// connKey is the key of its connection in the context of a request.
-type connKey struct{}
-
-func withConn(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, conn)
+	admit   func(context.Context, net.Conn) error // see Options
+	public  []string
+	clients *clients
 }
 
 // ServeHTTP implements http.Handler.
@@ -65,7 +59,11 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 
 func (g *guard) serveIfAdmitted(w http.ResponseWriter, q *http.Request) {
 	if g.admit != nil && !slices.Contains(g.public, q.URL.Path) {
-		if err := g.admit(q.Context(), q.Context().Value(connKey{}).(net.Conn)); err != nil {
+		err := net.ErrClosed
+		if conn := g.clients.of(q); conn != nil {
+			err = g.admit(q.Context(), conn)
+		}
+		if err != nil {
 			refuse(w, http.StatusForbidden, fmt.Sprintf("this client is refused: %s\n"+
 				"next: let users log in with the setting http-users; to let anyone read, set public: http", err))
 			return

@@ -78,7 +78,7 @@ func Serve(ctx context.Context, h http.Handler, o Options) (stop func(), err err
 }
 
 func newServer(h http.Handler, o Options) (*http.Server, error) {
-	g := &guard{Handler: h, open: o.Open, admit: o.Admit, public: o.Public,
+	g := &guard{Handler: h, open: o.Open, admit: o.Admit, public: o.Public, clients: newClients(),
 		names: map[string]bool{"localhost": true}}
 	host, err := os.Hostname()
 	if err != nil {
@@ -88,11 +88,10 @@ func newServer(h http.Handler, o Options) (*http.Server, error) {
 	for _, name := range append(o.Names, host, short, hostOf(o.Address)) {
 		g.names[strings.ToLower(name)] = true
 	}
-	srv := &http.Server{Handler: g, ConnState: newClients().follow, Protocols: new(http.Protocols),
+	srv := &http.Server{Handler: g, ConnState: g.clients.follow, Protocols: new(http.Protocols),
 		ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 5 * time.Second,
 		WriteTimeout: 30 * time.Second, IdleTimeout: 30 * time.Second, MaxHeaderBytes: 8 << 10,
 		ErrorLog: slog.NewLogLogger(o.Log.Handler(), slog.LevelDebug)}
-	srv.ConnContext = withConn
 	srv.Protocols.SetHTTP1(true) // a connection of HTTP/2 is many
 	if o.Users != "" {
 		if g.users, err = newUsers(o.Users, o.Log); err != nil {
