@@ -1,6 +1,7 @@
 package main
 
 import (
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/monitor"
@@ -10,7 +11,7 @@ import (
 func (o *nodeOptions) unclearAges() (all []monitor.Finding) {
 	limits := map[string]string{"max-drill-age": o.maxDrillAge, "max-verify-age": o.maxVerifyAge,
 		"max-audit-age": o.maxAuditAge, "max-copy-verify-age": o.maxCopyVerifyAge, "min-free-for": o.minFreeFor}
-	for _, err := range o.UnclearAges(limits) {
+	for _, err := range app.UnclearAges(&o.Common, limits) {
 		all = append(all, monitor.Finding{Level: triage.Warning, Text: err.Error(), Next: fault.NextStep(err)})
 	}
 	return all

@@ -39,7 +39,7 @@ func UnclearAgeIn(where site.Address) error {
 }
 
 // UnclearAges returns an error for each such age in the settings of a database, or in the options that replace them.
-func (c *Common) UnclearAges(options map[string]string) (all []error) {
+func UnclearAges(c *Common, options map[string]string) (all []error) {
 	for name := range strings.FieldsSeq(AgeSettings) {
 		all = append(all, unclearAge(name, cmp.Or(options[name], c.ValueOf(name))))
 	}
