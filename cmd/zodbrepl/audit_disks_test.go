@@ -285,7 +285,7 @@ func TestATargetThatIsNotMountedGetsNothing(t *testing.T) {
 				s.requireRefused(1, command)
 			}
 			s.requireRefused(2, "check")
-			s.run(0, "recover -r second -o out/Data.fs")
+			s.run(0, "recover -r second -o out/Data.fs --no-blobs")
 			require.Equal(t, s.read(s.data), s.read("out/Data.fs"))
 			require.NoError(t, errors.Join(os.RemoveAll("out"), os.Mkdir("out", 0o750)))
 
@@ -307,7 +307,8 @@ func TestALiveBackupWaitsForTheMountOfATarget(t *testing.T) {
 	hasAll := func(copy string) func() bool {
 		return func() bool {
 			var out bytes.Buffer
-			runUntil(t.Context(), []string{"zodbrepl", "recover", "-r", copy, "--stdout"}, &out, io.Discard)
+			line := []string{"zodbrepl", "recover", "-r", copy, "--stdout", "--no-blobs"}
+			runUntil(t.Context(), line, &out, io.Discard)
 			return bytes.Equal(out.Bytes(), s.read(s.data))
 		}
 	}
