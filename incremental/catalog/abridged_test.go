@@ -321,7 +321,7 @@ func TestAnOutputIsComparedWithAnAbridgedChainThatEndsWithoutAnEntry(t *testing.
 	require.NoError(t, os.WriteFile(out, v.Bytes(), 0o644))
 	require.ErrorIs(t, withRecent(0, func() error {
 		_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: v.Repo, Output: out,
-			At: catalog.MomentAt(incs[1].Entry.Data.LastTID)})
+			At: catalog.MomentAt(incs[1].Entry.Data.LastTID), Blobs: restore.BlobOptions{None: true}})
 		return err
 	}), fault.Diverged)
 }
