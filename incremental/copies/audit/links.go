@@ -27,7 +27,7 @@ type Links struct {
 // Separate takes a turn at replacing unwanted links by copies, if one is due. Each host writes in its own place:
 // a master in the repository, and a standby in its blob directory. A crash leaves each blob as a link or a whole copy.
 //
-// It copies nothing unless all copies fit beside the reserve. Links that stay are a finding, and are tried again daily.
+// It copies nothing unless all copies fit beside the reserve. Links that stay are a finding, with a daily retry.
 func (l Live) Separate(ctx context.Context, links Links) {
 	now, was := clock.Now(ctx).UTC(), l.Records.Read(ctx, auditstate.Present).Links
 	if links.AreWanted && was == (auditstate.Links{}) || !links.AreWanted && (was.AreGone || now.Before(was.Due)) {
