@@ -45,8 +45,8 @@ func unloggedError(ctx context.Context, repo backend.Dir) error {
 	if file == "" || repository.TryLock(ctx, repo) != nil || newestUnlogged(ctx, repo) != file {
 		return nil
 	}
-	return fault.New(fault.Gap, "the newest increment, %s, has no entry, so it is not shipped: it is of repozo, or "+
-		"of a killed backup", file).Keeping("the targets get all earlier backups").
+	return fault.New(fault.Gap, "the newest increment, %s, has no entry, so it is not shipped: "+
+		"it is of repozo, or of a killed backup", file).Keeping("the targets get all earlier backups").
 		Remedy("run %s, then ship again", fault.Run("backup"))
 }
 

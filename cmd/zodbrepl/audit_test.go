@@ -490,7 +490,7 @@ func TestAShipmentThatDamageHasStoppedContinuesAfterTheHealing(t *testing.T) {
 		s.run(0, "backup")
 		s.damage("/log/00001-0+1$", half)
 		s.upload(2, "second")
-		s.run(0, "backup A -r repo")
+		s.run(0, "backup A -r repo --config /dev/null")
 		require.Regexp(t, `^[^\n]*files were restored[^\n]*\n$`, s.run(0, command))
 		s.requireRecovered("-r READ")
 	}

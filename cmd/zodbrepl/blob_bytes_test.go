@@ -42,6 +42,19 @@ func TestABlobWhoseBackupIsOnlyItsBeginningFailsEachCommandAndStays(t *testing.T
 	require.Contains(t, recoveredBlobs(t, "repo"), "later", "the backups go on")
 }
 
+func TestAMasterWithABlobThatIsLargerThanItsBackupDoesNotHandOver(t *testing.T) {
+	s := newOffsite(t, "directory")
+	path := s.upload(2, "the beginning")
+	s.backup()
+	s.start("watch B --from TARGET --accept-handover --interval 20ms --node-name b")
+	s.run(0, "wait --from TARGET -f a/Data.fs")
+	require.NoError(t, os.WriteFile(path, []byte("the beginning and the end"), 0o640))
+	s.run(4, "backup A -r repo --target TARGET --deep")
+
+	require.Contains(t, s.run(4, "handover A -r repo --to TARGET"), "is larger than its backup")
+	require.Contains(t, s.run(0, "status A -r repo --json"), `"master"`)
+}
+
 // linkedPair returns a master and the arguments of a standby's watch. The standby follows the directory "repo".
 func linkedPair(t *testing.T) (blobSite, []string) {
 	inEmptyDirectory(t, "repo", "standby")

@@ -152,8 +152,11 @@ func TestKeyIsNotLostOnTheWayToANewTarget(t *testing.T) {
 	require.Contains(t, s.run(2, "ship -r repo --target TARGET"), "--key none")
 	require.Empty(t, s.stored(""))
 	s.run(0, "ship -r repo --target WRITE")
-	require.Contains(t, s.run(2, "ship -r repo --target out"), "--key none")
-	s.run(0, "ship -r repo --target out --key none")
+	s.words["NEW"] = t.TempDir()
+	require.Contains(t, s.run(2, "ship -r repo --target NEW"), "--key none")
+	require.Empty(t, filesBelow(t, s.words["NEW"]))
+	s.run(0, "ship -r repo --target NEW --key none")
+	s.run(0, "ship -r repo --target out") // it has plain backups
 }
 
 func TestKeyIsNotDroppedForATargetThatWasReplaced(t *testing.T) {

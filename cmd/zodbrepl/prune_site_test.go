@@ -134,7 +134,7 @@ func TestATargetThatIsAwayHoldsOnlyTheChainsThatItIsMissing(t *testing.T) {
 				s.after(1, "backup --full")
 			}
 			for range 2 {
-				s.after(1, "backup A -r repo --full")
+				s.after(1, "backup A -r repo --full --config /dev/null")
 			}
 			c.leave(s)
 			s.run(0, "prune -r repo --keep-last 1")

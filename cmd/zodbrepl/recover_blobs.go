@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
@@ -29,8 +30,8 @@ func announceComparison(out *ui.Console, data string) {
 }
 
 // refuseForeignBlobs refuses the blob directory of another database of the configuration: the two have the same oids,
-// and a pack of either removes blobs of the other. A command line with paths needs no configuration, and is checked
-// only if one can be read.
+// and a pack of either removes blobs of the other. So does a pack of a copy beside the Data.fs itself. A command
+// line with paths needs no configuration, and is checked only if one can be read.
 func (o *recoverOptions) refuseForeignBlobs(dir string) error {
 	if dir == "" {
 		return nil
@@ -59,6 +60,16 @@ func (o *recoverOptions) refuseForeignBlobs(dir string) error {
 			return fault.New(fault.Usage, "%s is the blob directory of the database %s in %s, and this recovery is "+
 				"for the database %s", dir, owners[0], file.Path, databases[0]).
 				Remedy("give the blob directory of the database %s, or a new directory, with --blobs", databases[0])
+		}
+	}
+
+	for _, s := range all {
+		isCopy := o.output != "" && !site.IsSamePath(s.Data, o.output) && app.IsRegularFile(s.Data)
+		if isCopy && site.IsSamePath(s.Blobs, dir) {
+			return fault.New(fault.Usage, "%s is the blob directory of %s, and a pack of %s would remove blobs that "+
+				"the site needs", dir, s.Data, o.output).
+				Remedy("give a new directory with --blobs\nto take the site back instead: %s",
+					fault.Run("recover", "--in-place", "--at", "MOMENT", "--storage", s.Name))
 		}
 	}
 	return nil

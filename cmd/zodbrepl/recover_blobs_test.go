@@ -72,6 +72,7 @@ func TestARecoveryIntoTheBlobsOfAnotherDatabaseIsRefused(t *testing.T) {
 		require.Contains(t, failure(t, append([]string{"recover"}, args...)...), "of the database other", args)
 	}
 	require.Equal(t, []string{"of the other"}, blobsIn(t, other.blobs))
+	require.Contains(t, failure(t, "recover", "-r", "repo", "-o", "copy.fs", "--blobs", s.blobs), "a pack of copy.fs")
 	require.NoFileExists(t, "copy.fs")
 
 	require.NoError(t, os.CopyFS("unknown", os.DirFS("other-repo")))

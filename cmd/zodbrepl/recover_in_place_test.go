@@ -225,7 +225,7 @@ func TestNoDatabaseIsRecoveredInPlaceWhileTheServerOfAnotherRuns(t *testing.T) {
 func TestARecoveryInPlaceRefusesWithoutAChange(t *testing.T) {
 	s := newBadDay(t, "directory")
 	for line, code := range map[string]int{"-o a/Data.fs": 2, "--blobs a/blobs": 2, "--stdout": 2, "--if-missing": 2,
-		"-r repo": 2, "--at teatime": 2, "--at 2001-01-01": 6, "--at name:none": 6} {
+		"-r b/repo": 2, "--at teatime": 2, "--at 2001-01-01": 6, "--at name:none": 6} {
 		s.run(code, "recover --in-place "+line)
 	}
 	testkit.RequireSame(t, s.atLast, s.read(s.data))

@@ -149,7 +149,7 @@ func TestRetireEndsTheHoldsOfATargetWhichMayReturnAsANewOne(t *testing.T) {
 	s.run(0, "watch B --from READ --once --node-name b")
 	require.Contains(t, s.retirement("TARGET").Remedy, "the standby b:")
 	require.NoError(t, os.RemoveAll(s.dir))
-	s.nights(3, 1, "backup --full A -r repo")
+	s.nights(3, 1, "backup --full A -r repo --config /dev/null")
 	s.run(0, "prune")
 	require.NotEmpty(t, s.holds())
 
