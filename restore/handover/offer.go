@@ -88,6 +88,9 @@ func (h *handover) backUp(ctx context.Context) error {
 	if res.LeftOut != nil {
 		return withoutBlobs(res.LeftOut)
 	}
+	if errors.Is(res.Damage, repository.ErrLargerBlob) { // the new master would serve only its beginning
+		return fault.New(nil, "").Because(res.Damage).Keeping("nothing was handed over")
+	}
 	if res.Unasked && !res.AfterPack {
 		h.Log.Warn("a new full backup was made", "increment", res.File, "reason", res.Reason)
 	}
