@@ -40,7 +40,7 @@ func (v *Values) selectByPath() error {
 	switch {
 	case len(owners) > 1 && v.command.Is.Has(ChangesRole):
 		return ambiguous(file.Path, owners, "")
-	case len(owners) != 1:
+	case len(owners) != 1 || v.readsIdleRepository(site.Of(owners[0]), given):
 		return v.setWithoutFile()
 	case v.isApartFrom(site.Of(owners[0]), given):
 		return cmp.Or(v.borrowFrom(file, owners[0], given), v.setWithoutFile())
@@ -67,6 +67,16 @@ func ownersOf(all []config.Storage, given site.Settings) (owners []config.Storag
 		}
 	}
 	return owners
+}
+
+// readsIdleRepository reports whether the command is about the repository that a standby has for its time as the
+// master. The database is then in another one.
+func (v *Values) readsIdleRepository(db, given site.Settings) bool {
+	if given.Data != "" || given.Repository.Name == "" || v.command.Use.Has(site.Ships) {
+		return false
+	}
+	current, _ := v.options.Shared().readSite().Examined(db) // the command reports an unreadable state
+	return !current.Is(db.Repository)
 }
 
 // isApartFrom reports whether the command works on copies, or by a policy, that are not those of the database. The
