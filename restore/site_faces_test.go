@@ -141,6 +141,11 @@ func (s *site) requireVerdict(h *siteHost, status monitor.Status, v monitor.Verd
 			continue
 		}
 		shown := c.Problem
+		for _, target := range status.Copies { // one finding for a target and the standbys whose statuses it has
+			if c.Standby && c.Unknown && target.Problem != "" && strings.HasSuffix(c.Problem, "from "+target.Where) {
+				shown = target.Problem
+			}
+		}
 		was := s.state(h).Condition
 		if was.Name == node.ConditionSuperseded && was.Message == status.Condition.Message &&
 			strings.Contains(shown, "no longer the master") {

@@ -10,6 +10,6 @@ const firstSample = "fixtures/released/aa0274d/" + sampleDir
 func makeMigrated(s *site) {
 	s.load(firstSample, "first-gzip")
 	s.commit("bms1", "migrated", small)
-	s.run("bms1", backupLine("bms1", "bms1/repo")+"--full --target share")
+	s.run("bms1", backupLine("bms1", "bms1/repo")+"--full --no-blobs --target share")
 	require.FileExists(s.t, s.path("share/log/migrated"))
 }
