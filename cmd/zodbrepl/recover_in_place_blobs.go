@@ -3,21 +3,20 @@ package main
 import (
 	"context"
 
-	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/fault"
 )
 
 // compareBlobs reads the blobs that the recovery has found in place, and replaces those that differ from their
 // backups. That may take hours, so it comes last: ZEO and the backups may be running.
 func (p *inPlace) compareBlobs(ctx context.Context) error {
-	if !p.hasUncomparedBlobs {
+	if p.uncompared == nil {
 		return nil
 	}
 	r, err := p.recovery(ctx, p.out)
 	if err == nil {
 		announceComparison(p.out, p.output)
 		r.Output, r.InPlace, r.Blobs.Deep = "", false, true
-		_, err = p.recoverAt(ctx, moment.Value{Latest: true}, r, p.out, nil)
+		_, err = p.recoverAt(ctx, *p.uncompared, r, p.out, nil)
 	}
 	if err == nil {
 		return nil
