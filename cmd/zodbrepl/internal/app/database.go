@@ -54,7 +54,7 @@ func (v *Values) setDatabase() (err error) {
 			return err
 		}
 	}
-	of := site.Selection{Use: use, IsKeyTyped: c.IsKeyTyped, AreTargetsTyped: c.areTargetsTyped,
+	of := site.Selection{Use: use, IsKeyTyped: c.IsKeyTyped, AreTargetsTyped: c.areTargetsTyped, IsByPath: v.isByPath,
 		Options: site.Settings{Name: c.Storage, Data: c.Data, Blobs: c.Blobs, Key: c.Key,
 			Repository: site.Parse(c.Repository), From: site.Parse(c.From), Targets: site.ParseAll(targets)}}
 	if c.File != nil {

@@ -48,6 +48,7 @@ func (v *Values) selectByPath() error {
 	// A command for a repository does not become one for Data.fs, unless it needs that or reports on it.
 	isReport := v.command.Use.Has(site.Observes) && !v.command.Is.Has(Serves)
 	v.isWithoutData = !isReport && !slices.Contains(v.missingSettings(), "data")
+	v.isByPath = true
 	return v.setStorage(file, owners[0])
 }
 

@@ -21,6 +21,7 @@ type Values struct {
 	flags   []cli.Flag
 	set     *flag.FlagSet
 
+	isByPath      bool // a path has selected the database
 	isWithoutData bool // the setting data is not to be taken
 }
 

@@ -78,6 +78,7 @@ type Selection struct {
 	IsKeyTyped, AreTargetsTyped bool
 	// Selected is the database of the file; nil: there is no file, or the command line selects none of it.
 	Selected *Settings
+	IsByPath bool // a path has selected it
 }
 
 // Database is the database of a run. Its Settings are the options of the command, with their keys.
