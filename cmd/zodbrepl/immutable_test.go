@@ -180,7 +180,8 @@ func TestImmutableLocksAreExtendedByAnIdleLiveBackup(t *testing.T) {
 }
 
 func TestImmutableCheckWarnsOfLocksThatAreNotExtended(t *testing.T) {
-	const ship, check = "backup A -r repo --target WRITE&lock=35d", "check A -r repo --target READ"
+	const ship = "backup A -r repo --target WRITE&lock=35d"
+	const check = "check A -r repo --target READ --max-audit-age 0d --max-copy-verify-age 0d"
 	for _, kind := range offsiteKinds[:2] {
 		t.Run(kind, func(t *testing.T) {
 			s := newImmutable(t, kind)

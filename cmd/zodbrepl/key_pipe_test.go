@@ -62,7 +62,8 @@ func TestPipedKeyOfAnEarlierCommandIsNotAwaited(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
-	out, err := withKeyAsInput("watch", "--once", "-f", "b/Data.fs", "--from", s.dir, "--key", "/dev/stdin")
+	out, err := withKeyAsInput("watch", "--once", "-f", "b/Data.fs", "--blobs", "b/blobs", "--from", s.dir,
+		"--key", "/dev/stdin")
 	require.NoError(t, err, out)
 	out, err = withKeyAsInput("promote", "-f", "b/Data.fs")
 	require.Error(t, err, out)

@@ -117,11 +117,13 @@ func TestOffsiteIsAllThatIsLeft(t *testing.T) {
 				require.Regexp(t, "b is lost for good.*backup --adopt", said)
 				require.NotRegexp(t, "--replaced|--anew", said)
 			}
-			require.Contains(t, s.run(3, "backup A -r repo --target WRITE"), "backup --adopt --target ")
+			require.Regexp(t, "backup --adopt .*--target ", s.run(3, "backup A -r repo --target WRITE"))
 			require.NotRegexp(t, "broken|missing|had no log", s.run(0, "backup --adopt"))
 			s.upload(2, "second")
 			s.run(0, "backup")
+			require.NoError(t, os.Rename("keys/recovery.key", "out/recovery.key")) // a master must not keep it
 			s.run(0, "check")
+			require.NoError(t, os.Rename("out/recovery.key", "keys/recovery.key"))
 			s.requireRecovered("-r READ")
 		})
 	}

@@ -67,6 +67,8 @@ func newOffsite(t *testing.T, kind string) *offsite {
 	if strings.HasPrefix(kind, "encrypted ") {
 		s.words["WRITE"] = transport.WithKey(target, "keys/writer.key")
 		s.words["READ"] = transport.WithKey(target, "keys/recovery.key")
+	} else if s.bucket != nil {
+		s.words["WRITE"], s.words["READ"] = target+"&key=none", target+"&key=none"
 	}
 	// The first object of grow is no pickle, which a drill and an export need.
 	require.NoError(t, os.WriteFile(s.data, s.read(filepath.Join(sources, "fixtures/data/plain.fs")), 0o640))

@@ -72,11 +72,16 @@ var (
 	selectionInNote = regexp.MustCompile(`--oid \w+ --at \w+`)
 )
 
-// run runs a command that must succeed, and returns its standard output.
+// run runs a command that must succeed, and returns its standard output. The list of a period is partial if a pack has
+// removed some of its transactions before their backup.
 func (p *printedPaths) run(args ...string) []byte {
 	var out, messages bytes.Buffer
 	code := run(append([]string{"zodbrepl"}, args...), &out, &messages)
-	require.Zero(p.t, code, "%q: %s%s", args, &out, &messages)
+	if slices.Contains(args, "--since") && strings.Contains(out.String(), "no backup has the transactions between") {
+		require.Equal(p.t, 1, code, "%q: %s%s", args, &out, &messages)
+	} else {
+		require.Zero(p.t, code, "%q: %s%s", args, &out, &messages)
+	}
 	return out.Bytes()
 }
 

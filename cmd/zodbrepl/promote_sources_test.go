@@ -16,7 +16,7 @@ func TestPromoteTellsARejectedLoginFromALostRepository(t *testing.T) {
 			url, lost := p.url(), p.url()+"/lost"
 			if kind == "bucket" {
 				server := s3test.Start(t)
-				url, lost = server.URL("p"), server.URL("lost")
+				url, lost = server.URL("p", "key=none"), server.URL("lost")
 			}
 			p.run(0, "ship", "-r", "repo", "--target", url)
 			p.run(0, "watch", "--once", "--from", url, "--data", "standby.fs")

@@ -152,7 +152,7 @@ func TestAPruneWithAPathKnowsThePoliciesOfTheOtherCopies(t *testing.T) {
 		s.nights(2, 1, "backup --full")
 		require.NoError(t, os.RemoveAll("repo"))
 		require.NoError(t, os.Mkdir("repo", 0o750))
-		s.run(0, "backup A -r repo --target WRITE")
+		s.run(0, "backup A -r repo --target WRITE --config /dev/null")
 		require.Len(t, s.chains("repo"), 1)
 		retained := s.chains(s.dir)[1:]
 		require.Len(t, retained, 2)

@@ -90,7 +90,7 @@ func TestANamedChainComesBackThatWasPrunedWhileNoCopyCouldBeAsked(t *testing.T) 
 	require.NoError(t, errors.Join(os.Rename("away", "old"), os.Rename("other", s.dir)))
 	s.days("d")
 	s.requireSound("repo", "FFd")
-	s.run(0, "recover -r repo --at name:launch -o out/Data.fs")
+	s.run(0, "recover -r repo --at name:launch -o out/Data.fs --blobs out/blobs")
 	s.requireQuiet()
 }
 
@@ -202,7 +202,7 @@ func (s *rotation) host(name string) string {
 func (s *rotation) onMaster(command string) string {
 	target := "file://WRITE?keep-last=-1"
 	if s.bucket != nil {
-		target = s.bucket.URL("site", "keep-last=-1")
+		target = s.bucket.URL("site", "keep-last=-1", "key=none")
 	}
 	return command + " " + s.host(s.master) + " -r " + s.master + "/repo --target " + target
 }

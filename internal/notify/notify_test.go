@@ -267,11 +267,13 @@ func TestALookoutReadsTheRecordOnlyAfterAChange(t *testing.T) {
 	}
 }
 
-// The hashes are those that release 10db72c records for these hooks.
+// The hashes are those that release 10db72c records for these messages.
 func TestAProblemThatTheReleaseRecordedCountsAsReported(t *testing.T) {
-	before := func(h *hook.Runner) (string, error) { return "", h.Before(t.Context(), "backup", "false") }
+	before := ends(fault.New(nil, "the command before backup failed: false").Because(errors.New("exit status 1")).
+		Keeping("nothing was done").Remedy("make that command succeed, then run zodbrepl backup again"))
 	after := func(h *hook.Runner) (string, error) {
-		_ = h.Follow(t.Context(), hook.Spec{Name: "after", Operation: "backup", Command: "exit 7"})
+		h.Log.Warn("a hook has failed", "hook", "after backup", "command", "exit 7", "output", "", "err",
+			errors.New("exit status 7"))
 		return "", nil
 	}
 	inJSON := func(w io.Writer) slog.Handler { return slog.NewJSONHandler(w, nil) }

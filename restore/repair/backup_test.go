@@ -156,7 +156,7 @@ func TestAChainWithDamageKeepsTheGoodOneAndIsNotRecoveredInSilence(t *testing.T)
 	require.ErrorContains(t, err, "was made of a damaged Data.fs")
 
 	_, err = export.Run(t.Context(), export.Options{Source: s.Shipped, Scratch: t.TempDir(), DryRun: true})
-	require.ErrorContains(t, err, "the export may have damaged records")
+	require.ErrorContains(t, err, "may have damaged records")
 
 	output := t.TempDir() + "/Data.fs"
 	_, err = restore.Recover(t.Context(), restore.RecoverOptions{Source: s.Shipped, Output: output})

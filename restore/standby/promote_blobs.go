@@ -25,7 +25,7 @@ func (o PromoteOptions) refuseLeftOut(ctx context.Context, st node.State) error 
 		Remedy("to copy the blobs first: %s, then promote\n"+
 			"to promote at once, and restore them while the server runs, give promote --blobs\n"+
 			"if another tool copies the blobs, give promote --no-blobs",
-			fault.Run("watch", "--once", "--data", o.Data, "--blobs", "DIR"))
+			fault.Run("watch", "--once", "--data", o.Data, "--from", "REPOSITORY", "--blobs", "DIR"))
 }
 
 // judgeBlobs returns PromoteResult.BlobFault. It ends the finding about blobs that were left out if the operator has

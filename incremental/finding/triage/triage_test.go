@@ -16,7 +16,7 @@ func TestTheManualHasTheLevelOfEachRecordedKind(t *testing.T) {
 	require.NoError(t, err)
 	row := regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\| (WARNING|CRITICAL) \\|")
 	rows := row.FindAllStringSubmatch(string(manual), -1)
-	require.Len(t, rows, 17)
+	require.Len(t, rows, 18)
 	for _, row := range rows {
 		require.Equal(t, row[2], triage.Recorded(row[1]).Level.String(), row[1])
 	}
