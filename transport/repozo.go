@@ -46,7 +46,7 @@ func unloggedError(ctx context.Context, repo backend.Dir) error {
 		return nil
 	}
 	return fault.New(fault.Gap, "the newest increment, %s, has no entry, so it is not shipped: "+
-		"it is of repozo, or of a killed backup", file).Keeping("the targets get all earlier backups").
+		"it is of repozo, or of a killed backup", file).Keeping("the earlier backups are shipped as usual").
 		Remedy("run %s, then ship again", fault.Run("backup"))
 }
 
