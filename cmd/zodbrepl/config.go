@@ -28,8 +28,9 @@ func configCommand() *app.Command {
 		Arguments: []string{"check|show|example"},
 		Text: `The configuration file lists the databases of this host, and for each of them
 the options that do not change from run to run. With it, "zodbrepl backup"
-backs up all databases, and --storage selects one of them. Without it, or
-with --data, --repository or --from, a command uses only its own options.
+backs up all databases. --storage selects one of them, and so does its path
+in --data, --repository or --from. With other paths, a command uses only its
+own options.
 
 check reads the file as every command does, and also warns of settings that
 are valid but probably unintended. show prints each effective value with its

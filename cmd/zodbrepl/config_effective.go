@@ -65,7 +65,7 @@ func (e effective) shown() (all []storageSetting) {
 // oddities returns those of the file, or of the database of the environment.
 func (e effective) oddities(ctx context.Context) []app.Oddity {
 	file := e.File
-	if e.Path != "" { // data, repository and from in the environment turn the file off
+	if e.Path != "" { // data, repository and from in the environment may be of another database
 		file = e.written
 		file.Storages = nil
 		for _, s := range e.written.Storages {

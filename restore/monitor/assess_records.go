@@ -94,7 +94,7 @@ func (a *assessment) assessUnfinished(f RecordedFinding) {
 	case f.Kind.IsOfData():
 		repo = ""
 	case a.Data != "" && len(a.Copies) > 0 && a.Copies[0].Where == repo:
-		values[triage.Copy] = "REPOSITORY" // a path would turn the configuration off
+		values[triage.Copy] = "REPOSITORY" // so that the command gets the name of the database
 	case f.Repository == "":
 		return // this node has left that repository
 	}

@@ -47,7 +47,7 @@ func TestAnIncrementListsTheBlobs(t *testing.T) {
 				if by != "us" { // zodbrepl lists them later
 					require.Zero(t, p.repozo("2024-01-01-00-00-00", "-Bz", "-r", repo, "-f", data).Code)
 				}
-				zodbrepl(t, "backup", "-f", data, "-r", repo)
+				zodbrepl(t, "backup", "--no-blobs", "-f", data, "-r", repo)
 				lists, err := filepath.Glob(filepath.Join(repo, "*.blobs"))
 				require.NoError(t, err)
 				var got []string

@@ -78,7 +78,7 @@ func recoverEverywhere(t *testing.T, p *peer, repo string, stages []stage) {
 		}
 		if s.tid != "" {
 			out := filepath.Join(dir, "tid.fs")
-			zodbrepl(t, "recover", "-r", repo, "--at", s.tid, "-o", out)
+			zodbrepl(t, "recover", "--no-blobs", "-r", repo, "--at", s.tid, "-o", out)
 			sameBytes(t, s.data, out, "zodbrepl recover --at "+s.tid)
 		}
 	}
@@ -87,7 +87,7 @@ func recoverEverywhere(t *testing.T, p *peer, repo string, stages []stage) {
 	p.good(later, "-R", "-r", repo, "-o", out)
 	sameBytes(t, last, out, "the real repozo")
 	out = filepath.Join(dir, "our-newest.fs")
-	zodbrepl(t, "recover", "-r", repo, "-o", out)
+	zodbrepl(t, "recover", "--no-blobs", "-r", repo, "-o", out)
 	sameBytes(t, last, out, "zodbrepl recover")
 }
 

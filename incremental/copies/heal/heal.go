@@ -118,8 +118,8 @@ func WithoutCopy(where, name string) fault.Step {
 		fault.Run("backup", "--full"), GiveUp(where))
 }
 
-// GiveUp returns the prune that removes damaged chains. Its path turns the configured policy off, and the daily prune
-// of a damaged target refuses to work with writer.key.
+// GiveUp returns the prune that removes damaged chains. Its path and its rules replace the configured policy, and the
+// daily prune of a damaged target refuses to work with writer.key.
 func GiveUp(where string, options ...any) fault.Step {
 	return fault.Stepf("%s (add your --keep options to remove expired chains too)",
 		fault.Run("prune", "-r", where, "--orphans").With(options...))

@@ -24,7 +24,7 @@ import (
 func (s *sshd) published(m *master) string {
 	m.t.Helper()
 	m.repo = filepath.Join(s.Dir, "zodb")
-	require.NoError(m.t, os.Mkdir(m.repo, 0o755))
+	require.NoError(m.t, os.Mkdir(m.repo, 0o750))
 	account, err := user.Lookup(sshdUser)
 	require.NoError(m.t, err)
 	gid, err := strconv.Atoi(account.Gid)

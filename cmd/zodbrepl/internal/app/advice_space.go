@@ -116,8 +116,8 @@ func (a Advisor) copiesAt(path string) []string {
 	return copies
 }
 
-// freeing completes the prune of fault.OrPrune. Its path turns the configured policy off. The rules in the URL and in
-// the environment would still keep more, so it leaves out the former and overrides the latter.
+// freeing completes the prune of fault.OrPrune. Its path and its rule replace the configured policy. The rules in
+// the URL and in the environment would still keep more, so it leaves out the former and overrides the latter.
 func (a Advisor) freeing(where string) fault.Command {
 	address := site.Parse(withoutPolicy(spelledIn(a.Known(), site.Parse(where)).String()))
 	var count any = fault.KeptCount

@@ -17,8 +17,8 @@ func (c *Common) TimeZoneFlag() cli.Flag {
 		"the site's `ZONE`, such as Europe/Berlin: for times without a zone, results and the status page")
 }
 
-// siteZone returns the zone of the option, the environment or the configuration, and nil if none has one. A path on
-// the command line does not turn this setting off: 10:30 must be the same moment in all commands of a host.
+// siteZone returns the zone of the option, the environment or the configuration, and nil if none has one. It applies
+// also if no database is selected: 10:30 must be the same moment in all commands of a host.
 func (c *Common) siteZone() (*time.Location, error) {
 	if c.TimeZone != "" {
 		return timezone.Load(c.TimeZone)

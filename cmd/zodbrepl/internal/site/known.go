@@ -102,8 +102,8 @@ func (d Database) search(k Known) Known {
 	return k
 }
 
-// NodeOfRecords returns the node name under which this host keeps its records of the command's repository. A path on
-// the command line turns the setting node-name off, and those records would look like another host's.
+// NodeOfRecords returns the node name under which this host keeps its records of the command's repository. A command
+// that selects no database has no setting node-name, and those records would look like another host's.
 func (d Database) NodeOfRecords(limit time.Duration) string {
 	if d.Site.NodeName != "" || d.of.Selected != nil {
 		return d.Site.NodeName

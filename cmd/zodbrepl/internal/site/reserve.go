@@ -8,8 +8,8 @@ import (
 	"zodbrepl/internal/text/units"
 )
 
-// Reserve returns what this host has of the database on its disks. A path turns the configuration off, but the site
-// still needs its reserve. A min-free that is not valid counts as not set: check reports it, and no backup fails.
+// Reserve returns what this host has of the database on its disks. The site needs its reserve also if the command
+// does not select it. A min-free that is not valid counts as not set: check reports it, and no backup fails.
 func (d Database) Reserve() reserve.Site {
 	configured := d.Configured
 	if d.of.Selected == nil {
