@@ -227,6 +227,14 @@ func TestAPromotionWithMissingBlobsFailsUnlessItWasAsked(t *testing.T) {
 	}
 }
 
+func TestAPromotionFailsIfNeitherHostWasGivenItsBlobs(t *testing.T) {
+	s := siteWithBlob(t)
+	exits(t, 6, "backup -f "+s.data+" -r repo --target target")
+	exits(t, 0, watchWithoutDirectory) // the target has no blob that it could copy
+	require.Contains(t, exits(t, 6, "promote --data standby.fs"), "this host is promoted")
+	exits(t, 0, "promote --data standby.fs --no-blobs")
+}
+
 func TestABlobThatWasGivenUpOrPackedAwayFailsNoPromotion(t *testing.T) {
 	s := siteWithBlob(t)
 	require.NoError(t, os.Remove(s.upload(2, "lost")))

@@ -1,10 +1,12 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/finding"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/node"
@@ -40,7 +42,7 @@ func (o PromoteOptions) judgeBlobs(ctx context.Context, res PromoteResult) error
 
 	var missing *fault.Error
 	switch c := res.BlobCheck; {
-	case res.Blobs == nil && isLeftOut && !o.NoBlobs:
+	case res.Blobs == nil && !o.NoBlobs && (isLeftOut || o.listsBlobs(ctx)):
 		missing = fault.New(fault.Gap, "%s refers to blobs, and none was copied: no blob directory is given", o.Data).
 			Remedy("restore the blobs; the server may be running: %s\nthen give backup that directory with --blobs\n"+
 				"if another tool copies the blobs, give backup --no-blobs",
@@ -56,6 +58,30 @@ func (o PromoteOptions) judgeBlobs(ctx context.Context, res PromoteResult) error
 		return nil
 	}
 	return missing.Keeping("this host is promoted, and its server may run")
+}
+
+// listsBlobs reports whether the chain before a promotion is known to refer to blobs, of which nobody has said that
+// another tool copies them. watch does not report those that the master has not backed up.
+func (o PromoteOptions) listsBlobs(ctx context.Context) bool {
+	st, _, err := node.ReadState(ctx, o.Data)
+	if err != nil || st.NoBlobs || len(st.Zeros) == 0 || o.Source == nil || o.SkipMissingBlobs {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(o.BlobLimit, DefaultBlobLimit))
+	defer cancel()
+
+	log := repository.ReadLog(o.Source)
+	for at := st.Zeros[len(st.Zeros)-1].Previous; at != nil; {
+		r, ok, err := log.NewestIncrement(ctx, *at)
+		if err != nil || !ok {
+			return false
+		}
+		if r.Data.Blobs != nil || incrementOf(r).Kind == history.Full {
+			return r.Data.Blobs != nil
+		}
+		at = r.Previous
+	}
+	return false
 }
 
 // isPackedSince reports whether the last transaction before a promotion has left its position in Data.fs.
