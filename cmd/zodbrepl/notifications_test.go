@@ -199,7 +199,7 @@ func TestANewRoleOfWhichNobodyCouldBeNotifiedIsNewsForTheNextRun(t *testing.T) {
 	do(r.URL, "backup", "-f", data, "-r", dir, "--no-blobs")
 	do(r.URL, "watch", "--once", "--from", dir, "--data", dir+"/standby.fs")
 	refusing := "http://" + testkit.FreeAddress(t)
-	do(refusing, "promote", "--data", dir+"/standby.fs")
+	do(refusing, "promote", "--data", dir+"/standby.fs", "--no-blobs")
 	backup := []string{"backup", "-f", dir + "/standby.fs", "-r", dir, "--no-blobs"}
 	do(refusing, backup...)
 	require.Empty(t, r.notifications(t))
@@ -225,7 +225,7 @@ func TestANewRoleIsNotified(t *testing.T) {
 		require.Empty(t, r.notifications(t))
 	}
 	for _, want := range []int{1, 0} { // the second promotion changes nothing
-		code, stderr := zodbreplHere("promote", "--data", dir+"/standby.fs")
+		code, stderr := zodbreplHere("promote", "--data", dir+"/standby.fs", "--no-blobs")
 		require.Zero(t, code, stderr)
 		all := r.notifications(t)
 		require.Len(t, all, want)

@@ -9,6 +9,7 @@ import (
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -42,7 +43,7 @@ func (o PromoteOptions) judgeBlobs(ctx context.Context, res PromoteResult) error
 
 	var missing *fault.Error
 	switch c := res.BlobCheck; {
-	case res.Blobs == nil && !o.NoBlobs && (isLeftOut || o.listsBlobs(ctx)):
+	case res.Blobs == nil && !o.NoBlobs && (isLeftOut || o.listsBlobs(ctx, res)):
 		missing = fault.New(fault.Gap, "%s refers to blobs, and none was copied: no blob directory is given", o.Data).
 			Remedy("restore the blobs; the server may be running: %s\nthen give backup that directory with --blobs\n"+
 				"if another tool copies the blobs, give backup --no-blobs",
@@ -61,27 +62,36 @@ func (o PromoteOptions) judgeBlobs(ctx context.Context, res PromoteResult) error
 }
 
 // listsBlobs reports whether the chain before a promotion is known to refer to blobs, of which nobody has said that
-// another tool copies them. watch does not report those that the master has not backed up.
-func (o PromoteOptions) listsBlobs(ctx context.Context) bool {
+// another tool copies them. watch does not report those that the master has not backed up. A repository that the
+// promotion could not reach is not asked again.
+func (o PromoteOptions) listsBlobs(ctx context.Context, res PromoteResult) bool {
 	st, _, err := node.ReadState(ctx, o.Data)
-	if err != nil || st.NoBlobs || len(st.Zeros) == 0 || o.Source == nil || o.SkipMissingBlobs {
+	isDecided := st.NoBlobs || o.SkipMissingBlobs
+	if err != nil || isDecided || len(st.Zeros) == 0 || o.Source == nil || res.Undelivered != "" {
 		return false
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(o.BlobLimit, DefaultBlobLimit))
 	defer cancel()
+	hasBlobs, _ := timeout.Get(ctx, timeout.Limit{Where: o.Source}, func() (bool, error) {
+		return chainHasBlobs(ctx, repository.ReadLog(o.Source), st.Zeros[len(st.Zeros)-1].Previous)
+	}, nil) // the result says that no blob was copied
+	return hasBlobs
+}
 
-	log := repository.ReadLog(o.Source)
-	for at := st.Zeros[len(st.Zeros)-1].Previous; at != nil; {
+// chainHasBlobs reports whether an increment of the chain that leads to an entry lists blobs.
+func chainHasBlobs(ctx context.Context, log *history.Log, at *history.Ref) (bool, error) {
+	for at != nil {
 		r, ok, err := log.NewestIncrement(ctx, *at)
 		if err != nil || !ok {
-			return false
+			return false, err
 		}
 		if r.Data.Blobs != nil || incrementOf(r).Kind == history.Full {
-			return r.Data.Blobs != nil
+			return r.Data.Blobs != nil, nil
 		}
 		at = r.Previous
 	}
-	return false
+	return false, nil
 }
 
 // isPackedSince reports whether the last transaction before a promotion has left its position in Data.fs.
