@@ -230,7 +230,7 @@ func TestTheRunbookOfALostRepository(t *testing.T) {
 	s.configuredAsInTheREADME()
 	s.create("bms1")
 	s.try("The master")
-	const backup = "zodbrepl backup -v -f /srv/zeo/Data.fs -r /var/backups/zodb"
+	const backup = "ZODBREPL_TARGETS='[]' zodbrepl backup -v -f /srv/zeo/Data.fs -r /var/backups/zodb"
 	grow := func() { commit(t, s.path("bms1", "srv/zeo/Data.fs"), 2) }
 	lose := func() { grow(); s.ok("bms1", "root", "rm -r /var/backups/zodb") }
 	lose()
