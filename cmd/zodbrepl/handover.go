@@ -105,7 +105,11 @@ func runHandover(ctx context.Context, o *handoverOptions, out *ui.Console) (any,
 	if err != nil {
 		return nil, err
 	}
-	blobs, err := o.BlobsIn(o.Blobs, app.LastBlobs(ctx, dir, st))
+	last, err := app.LastBlobs(ctx, dir, st)
+	if err != nil {
+		return nil, err
+	}
+	blobs, err := o.BlobsIn(o.Blobs, last)
 	if err != nil {
 		return nil, err
 	}

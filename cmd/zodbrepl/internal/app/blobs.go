@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -9,6 +10,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
+	"zodbrepl/internal/sys/timeout"
 	"zodbrepl/restore/node"
 )
 
@@ -30,15 +32,19 @@ func (o *BlobOptions) BlobFlags(dir *string) []cli.Flag {
 
 // LastBlobs returns the blob directory that a Data.fs has had: that of its last backup into the repository, or else
 // the one that watch has filled. nil: none is known.
-func LastBlobs(ctx context.Context, repo backend.Dir, st node.State) *node.Blobs {
+func LastBlobs(ctx context.Context, repo backend.Dir, st node.State) (*node.Blobs, error) {
 	promoted := 0
 	if st.Role == node.Promoted {
 		promoted = st.Epoch()
 	}
-	if dir := hints.LastBlobDirectory(ctx, repo, promoted); dir != "" && st.Role != node.Standby {
-		return &node.Blobs{Directory: dir}
+	limit := timeout.Limit{Where: repo, After: 40 * time.Second} // this is the first request to the repository
+	dir, err := timeout.Get(ctx, limit, func() (string, error) {
+		return hints.LastBlobDirectory(ctx, repo, promoted), nil
+	}, nil)
+	if dir != "" && st.Role != node.Standby {
+		return &node.Blobs{Directory: dir}, nil
 	}
-	return st.Blobs
+	return st.Blobs, err
 }
 
 // BlobsIn returns what the options say about the blob directory dir. last is its default, and may be nil.

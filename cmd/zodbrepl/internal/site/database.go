@@ -239,7 +239,7 @@ func (d Database) RefuseTarget(ctx context.Context) error {
 		all = append(all, Settings{Data: d.Data, Targets: d.Targets})
 	}
 	var source backend.Dir
-	isIt := func(a Address) bool { return isSameDirectory(a.Dir, string(dir)) }
+	isIt := func(a Address) bool { return isSamePathSoon(a.Dir, string(dir)) }
 	for _, s := range all {
 		if !IsSamePath(s.Data, d.Data) || isIt(s.Repository) {
 			continue

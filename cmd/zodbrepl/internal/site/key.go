@@ -125,7 +125,7 @@ func (d Database) isOwn(a Address) bool {
 	}
 	all, _ := d.Site.Databases() // without them the key applies, and a plain repository refuses it
 	return slices.ContainsFunc(all, func(s Settings) bool {
-		return (s.Data != "" || len(s.Targets) > 0) && isSameDirectory(s.Repository.Local(), a.Local())
+		return (s.Data != "" || len(s.Targets) > 0) && isSamePathSoon(s.Repository.Local(), a.Local())
 	})
 }
 
@@ -181,7 +181,7 @@ func (d Database) shippedTo(target Address) (found Settings) {
 		return d.Configured
 	}
 	all, _ := d.Site.Databases() // see RefuseUnknownKeys
-	isRepository := func(a Address) bool { return isSameDirectory(a.Dir, d.Repository.Dir) }
+	isRepository := func(a Address) bool { return isSamePathSoon(a.Dir, d.Repository.Dir) }
 	for _, s := range all {
 		switch {
 		case !s.hasKey():

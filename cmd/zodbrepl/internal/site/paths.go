@@ -31,8 +31,8 @@ func IsSamePath(a, b string) bool {
 	return err == nil && oerr == nil && (realA != a || realB != b) && IsSamePath(realA, realB)
 }
 
-// isSameDirectory is IsSamePath for directories on mounts that may hang. Those are the same only by their spelling.
-func isSameDirectory(a, b string) bool {
+// isSamePathSoon is IsSamePath for paths on mounts that may hang. Those are the same only by their spelling.
+func isSamePathSoon(a, b string) bool {
 	if a == b || a == "" || b == "" {
 		return a == b && a != ""
 	}

@@ -7,7 +7,7 @@ import "slices"
 func (s Settings) IsSelectedBy(given Settings) bool {
 	switch {
 	case given.Data != "":
-		return IsSamePath(s.Data, given.Data)
+		return isSamePathSoon(Absolute(s.Data), Absolute(given.Data)) // the disk of another database may hang
 	case given.Repository.Name != "":
 		return isSameCopy(s.Repository, given.Repository)
 	}
@@ -25,4 +25,4 @@ func (s Settings) HasCopies(given Settings) bool {
 }
 
 // isSameCopy is Address.LeadsTo for directories on mounts that may hang.
-func isSameCopy(a, b Address) bool { return a.Is(b) || isSameDirectory(a.Dir, b.Dir) }
+func isSameCopy(a, b Address) bool { return a.Is(b) || isSamePathSoon(a.Dir, b.Dir) }

@@ -7,7 +7,7 @@ import (
 )
 
 // IsAlias is LeadsTo for directories on mounts that may hang.
-func (a Address) IsAlias(b Address) bool { return a.Is(b) || isSameDirectory(a.Dir, b.Dir) }
+func (a Address) IsAlias(b Address) bool { return a.Is(b) || isSamePathSoon(a.Dir, b.Dir) }
 
 // Below returns the address of a subdirectory, as init makes one for each of several databases.
 func (a Address) Below(name string) Address {
