@@ -104,7 +104,7 @@ def table(tools, source, runs):
     print("pages of a server that are still cached after a full backup of %d MiB, with %d MiB of memory for both "
           "(%d are in use)" % (
         os.path.getsize(data) >> 20, limit, hot))
-    backup = ["backup", "--full", "-f", data, "-r", repository]
+    backup = ["backup", "--full", "--no-blobs", "-f", data, "-r", repository]
     contenders = (
         ("nothing", None),
         ("zodbrepl, gzip", [tools.zodbrepl, *backup]),

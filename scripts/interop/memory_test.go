@@ -100,7 +100,7 @@ func takeLittleMemory(t *testing.T, data, codec string, objects int) {
 	restoretest.Overwrite(t, standby, 1<<20, make([]byte, 30<<20))
 	runWithin(t, buffers+40*objects, "repair", "-f", standby, "-r", shipped)
 	run(t, "inspect", standby)
-	run(t, "promote", "--data", standby)
+	run(t, "promote", "--data", standby, "--no-blobs")
 	if codec != "zstd" {
 		run(t, "repozo", "-V", "-r", repository)
 		run(t, "repozo", "-R", "-r", repository, "-o", filepath.Join(dir, "repozo.fs"))
