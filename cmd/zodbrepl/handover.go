@@ -105,11 +105,11 @@ func runHandover(ctx context.Context, o *handoverOptions, out *ui.Console) (any,
 	if err != nil {
 		return nil, err
 	}
-	last, err := app.LastBlobs(ctx, dir, st)
+	lastBlobs, err := app.LastBlobs(ctx, dir, st)
 	if err != nil {
 		return nil, err
 	}
-	blobs, err := o.BlobsIn(o.Blobs, last)
+	blobs, err := o.BlobsIn(o.Blobs, lastBlobs)
 	if err != nil {
 		return nil, err
 	}
