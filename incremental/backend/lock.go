@@ -72,8 +72,8 @@ func announced(l *Lock, err error) (*Lock, error) {
 	return l, err
 }
 
-// lockLimit is how long the file system of a repository may take to answer.
-const lockLimit = 40 * time.Second
+// FirstAnswer is how long the file system of a repository may take to answer a command's first request.
+const FirstAnswer = 40 * time.Second
 
 // lockFile ends with an error where the file system hangs: a lock is the first thing that a command takes there.
 // Otherwise each run of cron would leave one more process behind.
@@ -91,7 +91,7 @@ func lockFile(ctx context.Context, path, what string) (*Lock, error) {
 			return dir.giveRights(f, mode)
 		})
 	}
-	l, err := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: lockLimit}, take,
+	l, err := timeout.Get(context.Background(), timeout.Limit{Where: dir, After: FirstAnswer}, take,
 		func(l *Lock) { l.Close() })
 	if isOneOf(err, fs.ErrNotExist, unix.ENOTDIR) {
 		err = dir.explain(err)

@@ -8,7 +8,6 @@ import (
 	"path"
 	"slices"
 	"sort"
-	"time"
 
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/internal/layout"
@@ -52,7 +51,7 @@ func (s refusingEncrypted) List(ctx context.Context, dir string) ([]fs.DirEntry,
 // refuseEncrypted returns fault.Usage if a directory is an encrypted target. It gives up on a hung mount as a lock
 // does.
 func refuseEncrypted(dir backend.Dir) error {
-	return timeout.Do(context.Background(), timeout.Limit{Where: dir, After: 40 * time.Second}, func() error {
+	return timeout.Do(context.Background(), timeout.Limit{Where: dir, After: backend.FirstAnswer}, func() error {
 		if _, err := os.Lstat(dir.Path(EncryptedMarker)); err == nil {
 			return needsKey(dir)
 		}

@@ -2,7 +2,6 @@ package app
 
 import (
 	"context"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -37,7 +36,7 @@ func LastBlobs(ctx context.Context, repo backend.Dir, st node.State) (*node.Blob
 	if st.Role == node.Promoted {
 		promoted = st.Epoch()
 	}
-	limit := timeout.Limit{Where: repo, After: 40 * time.Second} // this is the first request to the repository
+	limit := timeout.Limit{Where: repo, After: backend.FirstAnswer} // this is the first request to the repository
 	dir, err := timeout.Get(ctx, limit, func() (string, error) {
 		return hints.LastBlobDirectory(ctx, repo, promoted), nil
 	}, nil)
