@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -255,6 +256,35 @@ func TestAPlaceThatHangsKeepsNobodyFromThePage(t *testing.T) {
 		require.Equal(t, "read", r.Last().Problem)
 	})
 	require.Nil(t, (*page.PastReader)(nil).Last())
+}
+
+func TestOnlyTheWorkOfAReadingDelaysTheNext(t *testing.T) {
+	for name, c := range map[string]struct{ waits, works, pause time.Duration }{
+		"quick":            {0, 0, 10 * time.Second},
+		"waits for a turn": {9 * time.Second, 0, 10 * time.Second},
+		"large":            {0, 4 * time.Second, 200 * time.Second},
+		"hangs":            {0, time.Hour, 10 * time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var readings atomic.Int32
+			r := &page.PastReader{Read: func() page.Past {
+				if readings.Add(1) > 1 {
+					return page.Past{}
+				}
+				time.Sleep(c.waits)
+				defer time.Sleep(c.works)
+				return page.ReadPast(t.Context(), nil, nil, nil, retention.Options{}, time.Now())
+			}}
+			due := time.Now().Add(c.waits + c.works + c.pause)
+			r.Last()
+			time.Sleep(time.Until(due) - time.Second)
+			r.Last()
+			require.EqualValues(t, 1, readings.Load(), name)
+			time.Sleep(2 * time.Second)
+			r.Last()
+			require.EqualValues(t, 2, readings.Load(), name)
+		})
+	}
 }
 
 func TestAWatchThatHasJustBegunIsNoEmergency(t *testing.T) {

@@ -16,9 +16,10 @@ type PastReader struct {
 }
 
 const (
-	pastPause = 10 * time.Second
-	pastShare = 50 // a reading may take this part of the time
-	pastWait  = 2 * time.Second
+	pastPause        = 10 * time.Second
+	pastShare        = 50               // a reading may take this part of the time
+	longestPastPause = 10 * time.Minute // after a reading that hung
+	pastWait         = 2 * time.Second
 )
 
 // Last returns the Past. It has it read again if it is old, and waits a moment for that. If the reading takes longer,
@@ -52,9 +53,14 @@ func (r *PastReader) read(done chan struct{}) {
 	defer close(done)
 	begun := time.Now()
 	p := r.Read()
-	p.read = begun
+	pause := pastPause
+	if p.read.IsZero() { // nothing could be read
+		p.read = begun
+	} else { // from the start of the reading itself: Read may first have waited for its turn
+		pause = min(max(pause, pastShare*time.Since(p.read)), longestPastPause)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.last, r.reading = &p, nil
-	r.next = time.Now().Add(max(pastPause, pastShare*time.Since(begun)))
+	r.next = time.Now().Add(pause)
 }
