@@ -148,7 +148,7 @@ type Common struct {
 	advisedName    string        // the node name, if a suggested command would not find it in the environment
 	unconfigured   string        // see noDatabase; "": the run has not looked for a database in such a file
 	unset          error         // about the setting without which the only database of the file was not selected
-	UnknownTargets error         // the configuration, which may have targets for the given paths, is not valid
+	UnknownTargets error         // why it is not known whether the configuration has targets for the given paths
 	HasOneAttempt  bool          // the run would not fail at a damaged file, or could not take its output back
 }
 

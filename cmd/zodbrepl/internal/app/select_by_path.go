@@ -34,15 +34,21 @@ func (v *Values) selectByPath() error {
 	file := o.AnyFile()
 	all, err := file.Read()
 	if err != nil {
-		return cmp.Or(v.withoutConfiguration(err), v.setWithoutFile())
+		const remedy = "correct the file, or run the command as a user who can read it"
+		return cmp.Or(v.withoutConfiguration(err, remedy), v.setWithoutFile())
 	}
-	owners := ownersOf(all.Storages, given)
+	owners, unknown := ownersOf(all.Storages, given)
 	switch {
+	case len(owners) == 0 && unknown != nil:
+		const remedy = "run the command again, or select the database with --storage"
+		return cmp.Or(v.withoutConfiguration(unknown, remedy), v.setWithoutFile())
 	case len(owners) > 1 && v.command.Is.Has(ChangesRole):
 		return ambiguous(file.Path, owners, "")
 	case len(owners) != 1 || v.readsIdleRepository(site.Of(owners[0]), given):
 		return v.setWithoutFile()
-	case v.isApartFrom(site.Of(owners[0]), given):
+	}
+	if isApart, unknown := v.isApartFrom(site.Of(owners[0]), given); isApart {
+		v.noteUnknownTargets(unknown)
 		return cmp.Or(v.borrowFrom(file, owners[0], given), v.setWithoutFile())
 	}
 	// A command for a repository does not become one for Data.fs, unless it needs that or reports on it.
@@ -53,21 +59,22 @@ func (v *Values) selectByPath() error {
 }
 
 // ownersOf returns the databases that the given paths select. If several have the Data.fs, the repository decides.
-func ownersOf(all []config.Storage, given site.Settings) (owners []config.Storage) {
+// The error says why one more may be among them.
+func ownersOf(all []config.Storage, given site.Settings) (owners []config.Storage, unknown error) {
 	for _, s := range all {
-		if site.Of(s).IsSelectedBy(given) {
+		isOwner, err := site.Of(s).IsSelectedBy(given)
+		if isOwner {
 			owners = append(owners, s)
 		}
+		unknown = cmp.Or(unknown, err)
 	}
-	given.Data = ""
-	if len(owners) > 1 {
-		if closer := slices.DeleteFunc(slices.Clone(owners), func(s config.Storage) bool {
-			return !site.Of(s).IsSelectedBy(given)
-		}); len(closer) == 1 {
-			return closer
+	if len(owners) > 1 && given.Data != "" {
+		given.Data = ""
+		if closer, _ := ownersOf(owners, given); len(closer) == 1 {
+			return closer, unknown
 		}
 	}
-	return owners
+	return owners, unknown
 }
 
 // readsIdleRepository reports whether the command is about the repository that a standby has for its time as the
@@ -81,12 +88,17 @@ func (v *Values) readsIdleRepository(db, given site.Settings) bool {
 }
 
 // isApartFrom reports whether the command works on copies, or by a policy, that are not those of the database. The
-// settings for its own copies could then prune a snapshot, or report it to the dead man's switch.
-func (v *Values) isApartFrom(db, given site.Settings) bool {
-	if len(v.options.Shared().TypedKeeps) > 0 {
-		return true
+// settings for its own copies could then prune a snapshot, or report it to the dead man's switch. So it also counts as
+// apart if that is unknown.
+func (v *Values) isApartFrom(db, given site.Settings) (isApart bool, unknown error) {
+	switch {
+	case len(v.options.Shared().TypedKeeps) > 0:
+		return true, nil
+	case !v.command.Use.Has(site.Ships | site.Observes):
+		return false, nil
 	}
-	return v.command.Use.Has(site.Ships|site.Observes) && !db.HasCopies(given)
+	has, unknown := db.HasCopies(given)
+	return !has, unknown
 }
 
 // borrowFrom takes only the settings that are about the Data.fs: its hooks and its blobs. Its keys apply in any case.
@@ -96,7 +108,7 @@ func (v *Values) borrowFrom(file *ConfigFile, db config.Storage, given site.Sett
 	for _, s := range hookSettings() {
 		names = append(names, s.Name)
 	}
-	if site.Of(db).HasCopies(site.Settings{Repository: given.Repository}) {
+	if isOwn, _ := site.Of(db).HasCopies(site.Settings{Repository: given.Repository}); isOwn {
 		names = append(names, "repository", "node-name")
 		if slices.Contains(v.missingSettings(), "data") {
 			names = append(names, "data")
@@ -105,19 +117,25 @@ func (v *Values) borrowFrom(file *ConfigFile, db config.Storage, given site.Sett
 	return v.setSome(file, db, names...)
 }
 
-// withoutConfiguration decides about a command with paths whose configuration cannot be read. A change of role is
-// refused, because a hook may have to fence the old master. A backup is stored, and then fails if the file is broken:
-// it may have targets. A user who may not read the file has no configuration.
-func (v *Values) withoutConfiguration(why error) error {
-	o := v.options.Shared()
+// withoutConfiguration decides about a command with paths whose database is not known: the file cannot be read, or a
+// disk does not answer. A change of role is refused, because a hook may have to fence the old master. A backup is
+// stored, and then fails: it may have targets. A user who may not read the file has no configuration.
+func (v *Values) withoutConfiguration(why error, remedy string) error {
 	switch {
 	case errors.Is(why, fs.ErrNotExist):
 	case v.command.Is.Has(ChangesRole) && !v.isSet("before"):
 		return fault.New(fault.Usage, "%s: it is not known whether the configuration has a hook for this Data.fs",
-			v.command.Name).Because(why).Remedy("correct the file, or run the command as a user who can read it\n" +
-			"to go on without it, give the hook with --before COMMAND, or --before true for none")
-	case v.command.Use.Has(site.Ships) && !v.isSet("target") && !errors.Is(why, fs.ErrPermission):
-		o.UnknownTargets = why
+			v.command.Name).Because(why).Remedy(remedy + "\n" +
+			"to go on without the configuration, give the hook with --before COMMAND, or --before true for none")
+	case !errors.Is(why, fs.ErrPermission):
+		v.noteUnknownTargets(why)
 	}
 	return nil
+}
+
+// noteUnknownTargets keeps a backup from passing as complete while it may have left out configured targets.
+func (v *Values) noteUnknownTargets(why error) {
+	if v.command.Use.Has(site.Ships) && !v.isSet("target") {
+		v.options.Shared().UnknownTargets = why
+	}
 }

@@ -31,12 +31,17 @@ func IsSamePath(a, b string) bool {
 	return err == nil && oerr == nil && (realA != a || realB != b) && IsSamePath(realA, realB)
 }
 
-// isSamePathSoon is IsSamePath for paths on mounts that may hang. Those are the same only by their spelling.
-func isSamePathSoon(a, b string) bool {
+// comparePaths is IsSamePath for paths on mounts that may hang. The error says that it got no answer in time.
+func comparePaths(a, b string) (isSame bool, err error) {
 	if a == b || a == "" || b == "" {
-		return a == b && a != ""
+		return a == b && a != "", nil
 	}
-	limit := timeout.Limit{Where: timeout.Path(a), After: 2 * time.Second}
-	same, _ := timeout.Get(context.Background(), limit, func() (bool, error) { return IsSamePath(a, b), nil }, nil)
-	return same
+	limit := timeout.Limit{Where: timeout.Path(a + " or " + b), After: 2 * time.Second}
+	return timeout.Get(context.Background(), limit, func() (bool, error) { return IsSamePath(a, b), nil }, nil)
+}
+
+// isSamePathSoon is comparePaths for callers that may take two paths for different ones if there is no answer.
+func isSamePathSoon(a, b string) bool {
+	isSame, _ := comparePaths(a, b)
+	return isSame
 }

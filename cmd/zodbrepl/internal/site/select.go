@@ -3,26 +3,35 @@ package site
 import "slices"
 
 // IsSelectedBy reports whether the paths of a command line are those of this database. A Data.fs decides alone.
-// Without one, the repository must be the one that it backs up into, or --from the one that it follows.
-func (s Settings) IsSelectedBy(given Settings) bool {
+// Without one, the repository must be the one that it backs up into, or --from the one that it follows. With an error
+// the answer is unknown: a disk is slow, or hangs.
+func (s Settings) IsSelectedBy(given Settings) (bool, error) {
 	switch {
 	case given.Data != "":
-		return isSamePathSoon(Absolute(s.Data), Absolute(given.Data)) // the disk of another database may hang
+		return comparePaths(Absolute(s.Data), Absolute(given.Data))
 	case given.Repository.Name != "":
-		return isSameCopy(s.Repository, given.Repository)
+		return compareCopies(s.Repository, given.Repository)
 	}
-	return isSameCopy(s.From, given.From)
+	return compareCopies(s.From, given.From)
 }
 
 // HasCopies reports whether the given repository, if any, is that of this database, and each given target one of its
-// targets.
-func (s Settings) HasCopies(given Settings) bool {
-	isOther := func(a Address) bool {
-		return !slices.ContainsFunc(s.Targets, func(b Address) bool { return isSameCopy(a, b) })
+// targets. With an error the answer about the repository is unknown.
+func (s Settings) HasCopies(given Settings) (bool, error) {
+	isOther := func(a Address) bool { return !slices.ContainsFunc(s.Targets, a.IsAlias) }
+	if slices.ContainsFunc(given.Targets, isOther) {
+		return false, nil
 	}
-	isOwn := given.Repository.Name == "" || isSameCopy(s.Repository, given.Repository)
-	return isOwn && !slices.ContainsFunc(given.Targets, isOther)
+	if given.Repository.Name == "" {
+		return true, nil
+	}
+	return compareCopies(s.Repository, given.Repository)
 }
 
-// isSameCopy is Address.LeadsTo for directories on mounts that may hang.
-func isSameCopy(a, b Address) bool { return a.Is(b) || isSamePathSoon(a.Dir, b.Dir) }
+// compareCopies is Address.LeadsTo for directories on mounts that may hang.
+func compareCopies(a, b Address) (isSame bool, err error) {
+	if a.Is(b) {
+		return true, nil
+	}
+	return comparePaths(a.Dir, b.Dir)
+}
