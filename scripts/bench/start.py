@@ -45,7 +45,7 @@ def idle_backups(tools: Tools, data: str, release: str) -> list[Contender]:
         os.makedirs(tools.path(name))
         # How a binary came into the page cache changes its start by a third, so both are copied.
         copy = shutil.copy(binary, tools.path(name + ".bin"))
-        backups.append(Contender([copy, "backup", "--no-blobs", "-f", data, "-r", tools.path(name)]))
+        backups.append(Contender([copy, "backup", "-f", data, "-r", tools.path(name)]))
         timed(backups[-1].argv, tools.scratch())
     return backups
 
