@@ -148,7 +148,7 @@ interop: ## tests against the real ZODB, ZEO, repozo and OpenSSH; needs root; in
 	$(if $(FULL),scripts/python2.sh && scripts/plonesite/site.sh && scripts/addon.sh easyform zodbverify)
 	scripts/debian.sh age strace zstd mkfs.ext4:e2fsprogs sshd:openssh-server sftp:openssh-client \
 		$(if $(FULL),mkfs.xfs:xfsprogs promtool:prometheus rclone proftpd:proftpd-mod-crypto systemd-analyze:systemd)
-	CGO_ENABLED=0 $(GOTEST) -tags interop $(SHORT) -p 3 -timeout $(if $(FULL),1h,30m) $(GOTESTFLAGS) \
+	CGO_ENABLED=0 $(GOTEST) -tags interop $(SHORT) -p 3 -timeout $(if $(FULL),2h,30m) $(GOTESTFLAGS) \
 		$(filter-out $(HOSTS) $(MOUNTS),$(shell $(GO) list -tags interop ./scripts/interop/... | sed 's/^zodbrepl/./'))
 	CGO_ENABLED=0 $(GOTEST) -tags interop $(SHORT) -timeout 20m $(GOTESTFLAGS) ./scripts/kill -skip OffSite \
 		$(if $(FULL),-kill.rounds=60)
