@@ -179,9 +179,10 @@ func (s *site) requirePage(of monitor.Site, now time.Time) {
 	if of.Status.Epoch > 0 {
 		shown = append(shown, fmt.Sprintf("epoch %d<", of.Status.Epoch))
 	}
+	inZone := func(t time.Time) string { return t.UTC().Format(time.DateTime) + " UTC" } // as all times of the page
 	for _, f := range of.Findings {
-		shown = append(shown, f.Text)
-		for _, step := range strings.Split(f.Next.String(), "\n") {
+		shown = append(shown, fault.ReplaceTimes(f.Text, inZone))
+		for _, step := range strings.Split(fault.ReplaceTimes(f.Next.String(), inZone), "\n") {
 			shown = append(shown, `<p class="next">`+step+"</p>")
 		}
 	}
