@@ -34,7 +34,7 @@ func newImmutable(t *testing.T, kind string) *offsite {
 		"PRUNER", s3test.Pruner.Principal()).Replace(strings.TrimSpace(policy)))
 	url := func(a s3test.Account, key string) string {
 		if kind == "bucket" {
-			return s.bucket.URL("site", "profile="+string(a))
+			return s.bucket.URL("site", "profile="+string(a), "key=none")
 		}
 		return s.bucket.URL("site", "profile="+string(a), "key="+site.Absolute("keys/"+key+".key"))
 	}
