@@ -57,7 +57,7 @@ func (o *retireOptions) survey(ctx context.Context, log *slog.Logger) (d retirin
 	typed := site.Parse(d.name)
 	var abbreviated []*retire.Copy
 	for _, aliases := range o.copies(ctx, typed, s.Now) {
-		isNamed := slices.ContainsFunc(aliases, typed.IsAlias)
+		isNamed := slices.ContainsFunc(aliases, func(a site.Address) bool { return isKnownAlias(typed, a) })
 		if isNamed && typed.DecidesKey() { // the key may have moved since the last shipment
 			aliases[0] = aliases[0].WithoutKey().WithKey(typed.Key)
 		}
@@ -80,13 +80,20 @@ func (o *retireOptions) survey(ctx context.Context, log *slog.Logger) (d retirin
 	return d, ctx.Err()
 }
 
+// isKnownAlias reports whether two addresses are known to be one copy. A directory that does not answer is known only
+// by its own spelling: it must be possible to retire a dead mount.
+func isKnownAlias(a, b site.Address) bool {
+	isAlias, _ := a.IsAlias(b)
+	return isAlias
+}
+
 // isShortFor reports whether an address leaves out parts of a URL, or the subdirectory of this database.
 func (o *retireOptions) isShortFor(typed, full site.Address) bool {
 	if typed.Abbreviates(full) {
 		return true
 	}
 	below := typed.Below(o.Storage)
-	return typed.Name != "" && o.Storage != "" && (below.IsAlias(full) || below.Abbreviates(full))
+	return typed.Name != "" && o.Storage != "" && (isKnownAlias(below, full) || below.Abbreviates(full))
 }
 
 // copies returns the addresses of each copy, the repository first. A copy must not stand in for itself under another
@@ -99,7 +106,7 @@ func (o *retireOptions) copies(ctx context.Context, typed site.Address, now time
 	for _, a := range slices.Concat(named, others) {
 		i := slices.IndexFunc(copies, func(aliases []site.Address) bool {
 			isFormerURL := !slices.ContainsFunc(named, a.Is) && auditstate.IsSameCopy(a.Name, aliases[0].Name)
-			return isFormerURL || slices.ContainsFunc(aliases, a.Is) || aliases[0].IsAlias(a)
+			return isFormerURL || slices.ContainsFunc(aliases, a.Is) || isKnownAlias(aliases[0], a)
 		})
 		if i < 0 {
 			copies = append(copies, []site.Address{a})
@@ -124,7 +131,7 @@ func (o *retireOptions) noted(ctx context.Context, typed site.Address) []site.Ad
 	dir := backend.Dir(typed.Local())
 	return askDirectory(ctx, dir, func() []site.Address {
 		note, _ := hints.ReadSource(ctx, dir)
-		if source := site.Parse(note.Repository); source.IsAlias(o.DB.Repository) {
+		if source := site.Parse(note.Repository); isKnownAlias(source, o.DB.Repository) {
 			return []site.Address{typed, source}
 		}
 		return nil

@@ -58,8 +58,9 @@ func (v *Values) selectByPath() error {
 	return v.setStorage(file, owners[0])
 }
 
-// ownersOf returns the databases that the given paths select. If several have the Data.fs, the repository decides.
-// The error says why one more may be among them.
+// ownersOf returns the configured databases that have the given paths. If several have the given Data.fs, and exactly
+// one of them also has the given repository, it returns that one. It also returns an error if a disk did not answer in
+// time: the list may then be missing a database.
 func ownersOf(all []config.Storage, given site.Settings) (owners []config.Storage, unknown error) {
 	for _, s := range all {
 		isOwner, err := site.Of(s).IsSelectedBy(given)

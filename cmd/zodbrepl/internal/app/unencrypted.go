@@ -17,7 +17,7 @@ func (c *Common) RefusePlainText(targets ...site.Address) func(string) error {
 		if c.DB.IsPlainByChoice(a) {
 			return nil
 		}
-		if err := c.DB.Site.RefuseUnknownKeys(); err != nil {
+		if err := c.DB.RefuseUnknownKeys(); err != nil {
 			return err
 		}
 		if reason := WhyKeyIsMissed(a); reason != "" {

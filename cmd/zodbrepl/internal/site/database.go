@@ -3,6 +3,7 @@ package site
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/config"
@@ -90,8 +91,9 @@ type Database struct {
 	// PrunesTargets replaces the setting prune-targets, for a command that has that option.
 	PrunesTargets *bool
 
-	Site Site
-	of   Selection
+	Site        Site
+	of          Selection
+	unknownKeys error // a disk has not answered, so a target without a key may be meant to have one
 }
 
 // Resolve returns the database. The error says that a target might get plain text that is meant to be encrypted.
@@ -105,7 +107,10 @@ func (s Site) Resolve(of Selection) (d Database, err error) {
 	if of.Use.Has(Configures) {
 		return d, nil
 	}
-	if d.Targets, err = d.AsTargets(d.Targets...); err != nil {
+	d.Targets, err = d.AsTargets(d.Targets...)
+	if errors.Is(err, fault.Unreachable) { // the backup goes on, and only a new plain target is refused
+		d.unknownKeys = err
+	} else if err != nil {
 		return d, err
 	}
 	own := d.ownByUse()
@@ -239,7 +244,11 @@ func (d Database) RefuseTarget(ctx context.Context) error {
 		all = append(all, Settings{Data: d.Data, Targets: d.Targets})
 	}
 	var source backend.Dir
-	isIt := func(a Address) bool { return isSamePathSoon(a.Dir, string(dir)) }
+	// A target that hangs must not stop the first backup. If it is this directory, its note of a shipment says so.
+	isIt := func(a Address) bool {
+		isSame, _ := comparePaths(a.Dir, string(dir))
+		return isSame
+	}
 	for _, s := range all {
 		if !IsSamePath(s.Data, d.Data) || isIt(s.Repository) {
 			continue

@@ -123,9 +123,14 @@ func (d Database) isOwn(a Address) bool {
 	if a.Local() == "" {
 		return false
 	}
-	all, _ := d.Site.Databases() // without them the key applies, and a plain repository refuses it
+	// If the file cannot be read or a disk does not answer, the key applies, and a plain repository refuses it.
+	all, _ := d.Site.Databases()
 	return slices.ContainsFunc(all, func(s Settings) bool {
-		return (s.Data != "" || len(s.Targets) > 0) && isSamePathSoon(s.Repository.Local(), a.Local())
+		if s.Data == "" && len(s.Targets) == 0 {
+			return false
+		}
+		isSame, _ := comparePaths(s.Repository.Local(), a.Local())
+		return isSame
 	})
 }
 
@@ -143,22 +148,26 @@ func (d Database) ownByUse() Address {
 	return Address{}
 }
 
-// AsTargets returns targets that the command ships to, with their keys.
-func (d Database) AsTargets(targets ...Address) ([]Address, error) {
+// AsTargets returns targets that the command ships to, with their keys. If a slow disk hides whether the configuration
+// has a key for one, it returns the targets and an error of the kind fault.Unreachable.
+func (d Database) AsTargets(targets ...Address) (_ []Address, unknown error) {
 	targets = slices.Clone(targets)
 	for i, a := range targets {
 		if d.of.AreTargetsTyped && (d.of.IsKeyTyped && IsKey(d.Key) || a.DecidesKey()) {
 			targets[i] = a.WithKey(d.Key)
 			continue
 		}
-		s := d.shippedTo(a)
+		s, err := d.shippedTo(a)
 		key := cmp.Or(d.keyFor(s, a), s.Key)
 		if d.of.AreTargetsTyped && key == "" && s.hasKeyInURL() && !s.names(a) {
 			return nil, unknownKey(errors.New("the database has keys only in the URLs of other targets"))
 		}
 		targets[i] = d.rekeyed(s.keyed(a, key))
+		if err != nil && targets[i].Key == "" {
+			unknown = unknownKey(err)
+		}
 	}
-	return targets, nil
+	return targets, unknown
 }
 
 // IsPlainByChoice reports whether none was given as the key of a target without one: in its URL, as an option, or by a
@@ -175,31 +184,41 @@ func (d Database) IsPlainByChoice(target Address) bool {
 }
 
 // shippedTo returns the database whose backups the command ships to a target. Its encryption applies also if it is not
-// selected: what was once sent in plain text cannot be taken back.
-func (d Database) shippedTo(target Address) (found Settings) {
+// selected: what was once sent in plain text cannot be taken back. It returns an error if it finds none, and a disk of
+// an encrypted database has not answered.
+func (d Database) shippedTo(target Address) (found Settings, unknown error) {
 	if d.of.Selected != nil {
-		return d.Configured
+		return d.Configured, nil
 	}
-	all, _ := d.Site.Databases() // see RefuseUnknownKeys
-	isRepository := func(a Address) bool { return isSamePathSoon(a.Dir, d.Repository.Dir) }
+	all, _ := d.Site.Databases() // RefuseUnknownKeys reports the error
 	for _, s := range all {
 		switch {
 		case !s.hasKey():
 		case s.names(target):
-			return s
-		case IsSamePath(s.Data, d.Data) || slices.ContainsFunc(s.Addresses(), isRepository):
+			return s, nil
+		case IsSamePath(s.Data, d.Data):
 			found = s
+		default:
+			has, err := d.Repository.hasAlias(s.Addresses())
+			if has {
+				found = s
+			}
+			unknown = cmp.Or(unknown, err)
 		}
 	}
-	return found
+	if found.hasKey() {
+		return found, nil
+	}
+	return found, unknown
 }
 
-// RefuseUnknownKeys returns an error if there is a configuration that cannot be read. It may have a key.
-func (s Site) RefuseUnknownKeys() error {
-	if _, err := s.Databases(); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// RefuseUnknownKeys returns an error if the configuration may have a key that the targets did not get: the file cannot
+// be read, or a disk has not answered.
+func (d Database) RefuseUnknownKeys() error {
+	if _, err := d.Site.Databases(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return unknownKey(err)
 	}
-	return nil
+	return d.unknownKeys
 }
 
 func unknownKey(why error) error {

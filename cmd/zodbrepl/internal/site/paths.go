@@ -31,17 +31,12 @@ func IsSamePath(a, b string) bool {
 	return err == nil && oerr == nil && (realA != a || realB != b) && IsSamePath(realA, realB)
 }
 
-// comparePaths is IsSamePath for paths on mounts that may hang. The error says that it got no answer in time.
+// comparePaths reports whether two paths lead to one file, and waits at most two seconds for their disks. After that it
+// returns an error of the kind fault.Unreachable: the paths may or may not be the same.
 func comparePaths(a, b string) (isSame bool, err error) {
 	if a == b || a == "" || b == "" {
 		return a == b && a != "", nil
 	}
 	limit := timeout.Limit{Where: timeout.Path(a + " or " + b), After: 2 * time.Second}
 	return timeout.Get(context.Background(), limit, func() (bool, error) { return IsSamePath(a, b), nil }, nil)
-}
-
-// isSamePathSoon is comparePaths for callers that may take two paths for different ones if there is no answer.
-func isSamePathSoon(a, b string) bool {
-	isSame, _ := comparePaths(a, b)
-	return isSame
 }

@@ -1,37 +1,28 @@
 package site
 
-import "slices"
-
-// IsSelectedBy reports whether the paths of a command line are those of this database. A Data.fs decides alone.
-// Without one, the repository must be the one that it backs up into, or --from the one that it follows. With an error
-// the answer is unknown: a disk is slow, or hangs.
+// IsSelectedBy reports whether the paths of a command line name this database. It compares only the first path that
+// is given, in this order: Data.fs, the repository, the copy that a standby follows. It returns an error if a disk
+// does not answer in time, so that the answer is not known.
 func (s Settings) IsSelectedBy(given Settings) (bool, error) {
 	switch {
 	case given.Data != "":
 		return comparePaths(Absolute(s.Data), Absolute(given.Data))
 	case given.Repository.Name != "":
-		return compareCopies(s.Repository, given.Repository)
+		return s.Repository.IsAlias(given.Repository)
 	}
-	return compareCopies(s.From, given.From)
+	return s.From.IsAlias(given.From)
 }
 
 // HasCopies reports whether the given repository, if any, is that of this database, and each given target one of its
-// targets. With an error the answer about the repository is unknown.
+// targets. It returns an error if a disk does not answer in time, so that the answer is not known.
 func (s Settings) HasCopies(given Settings) (bool, error) {
-	isOther := func(a Address) bool { return !slices.ContainsFunc(s.Targets, a.IsAlias) }
-	if slices.ContainsFunc(given.Targets, isOther) {
-		return false, nil
+	for _, target := range given.Targets {
+		if has, unknown := target.hasAlias(s.Targets); !has {
+			return false, unknown
+		}
 	}
 	if given.Repository.Name == "" {
 		return true, nil
 	}
-	return compareCopies(s.Repository, given.Repository)
-}
-
-// compareCopies is Address.LeadsTo for directories on mounts that may hang.
-func compareCopies(a, b Address) (isSame bool, err error) {
-	if a.Is(b) {
-		return true, nil
-	}
-	return comparePaths(a.Dir, b.Dir)
+	return s.Repository.IsAlias(given.Repository)
 }

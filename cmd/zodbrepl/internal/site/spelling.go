@@ -1,13 +1,37 @@
 package site
 
 import (
+	"cmp"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 )
 
-// IsAlias is LeadsTo for directories on mounts that may hang.
-func (a Address) IsAlias(b Address) bool { return a.Is(b) || isSamePathSoon(a.Dir, b.Dir) }
+// IsAlias reports whether two addresses are one copy, also through a symbolic link. If the disk of a directory does not
+// answer in time, that is not known, and it returns an error.
+func (a Address) IsAlias(b Address) (bool, error) {
+	if a.Is(b) {
+		return true, nil
+	}
+	return comparePaths(a.Dir, b.Dir)
+}
+
+// hasAlias reports whether one of some addresses is the same copy as this one. It returns an error if none is known to
+// be, and the disk of one has not answered.
+func (a Address) hasAlias(among []Address) (has bool, unknown error) {
+	if slices.ContainsFunc(among, a.Is) { // no disk is asked
+		return true, nil
+	}
+	for _, b := range among {
+		isAlias, err := a.IsAlias(b)
+		if isAlias {
+			return true, nil
+		}
+		unknown = cmp.Or(unknown, err)
+	}
+	return false, unknown
+}
 
 // Below returns the address of a subdirectory, as init makes one for each of several databases.
 func (a Address) Below(name string) Address {
