@@ -2,6 +2,7 @@ package filestorage
 
 import (
 	"context"
+	"errors"
 	"iter"
 )
 
@@ -21,6 +22,30 @@ func (f *File) Backwards(end int64) iter.Seq2[Transaction, error] {
 			end = t.Pos
 		}
 	}
+}
+
+// FindTID reports whether a transaction has a tid, and returns the tid before it; 0 if a pack may have removed that
+// transaction. It reads the headers from the end of the file back to the tid.
+func (f *File) FindTID(ctx context.Context, tid TID) (previous TID, has bool, _ error) {
+	ext, err := f.LastCommit(ctx)
+	if err != nil {
+		return 0, false, err
+	}
+
+	for t, err := range f.Backwards(ext.End) {
+		switch {
+		case err != nil || ctx.Err() != nil:
+			return 0, has, errors.Join(err, ctx.Err())
+		case has:
+			return t.TID, true, nil
+		case t.TID < tid:
+			return 0, false, nil
+		case t.TID == tid && t.Status == StatusPacked:
+			return 0, true, nil
+		}
+		has = t.TID == tid
+	}
+	return 0, has, nil
 }
 
 // LastCommit returns the last commit boundary as an Extent of which only End, Tail, Reason and InFlight are reliable.

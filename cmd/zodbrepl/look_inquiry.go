@@ -69,10 +69,8 @@ func (q *inquiry) withoutBackups(ctx context.Context, v moment.Value, err error)
 
 // requireInData returns an error if a moment was given by a tid that a Data.fs is known not to have.
 func requireInData(ctx context.Context, data string, at catalog.Moment) error {
-	tid := at.TID
-	if at.BeforeTID {
-		tid++
-	} else if !at.Named {
+	tid := at.GivenTID()
+	if tid == 0 {
 		return nil
 	}
 	if _, has, err := copysearch.FindInData(ctx, data, tid); has || err != nil { // the question reports damage

@@ -18,6 +18,7 @@ import (
 	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/browse"
 	"zodbrepl/restore/browse/graph/graphtest"
+	"zodbrepl/restore/browse/timeline"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -131,6 +132,26 @@ func TestTheCommandsOfARejoinGetTheLostWorkOutAlsoAfterAPack(t *testing.T) {
 			require.Contains(t, s.run(6, "ls -f "+saved), "the former master's repository")
 			require.Contains(t, s.run(0, "ls --storage main -f "+saved), "Contract")
 		})
+	}
+}
+
+func TestAMistypedTIDSelectsNoStateOfASavedEnd(t *testing.T) {
+	s := newFailedSite(t, "directory")
+	s.goOn(false)
+	_, saved := s.rejoin("")
+	common := timeline.SavedAt(saved).Common
+	for _, base := range []string{"Data.fs", "the backups"} {
+		if base == "the backups" {
+			s.goOn(true)
+			s.run(0, "watch --once")
+		}
+		show := "show /docs/a.pdf -f " + saved + " --at "
+		for _, tid := range []filestorage.TID{common, s.upload.TID} {
+			for _, prefix := range []string{"", "before:"} {
+				s.run(0, show+prefix+tid.String())
+				require.Contains(t, s.run(6, show+prefix+(tid-1).String()), "check the tid", base)
+			}
+		}
 	}
 }
 

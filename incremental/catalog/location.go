@@ -73,7 +73,7 @@ func Locate(ctx context.Context, src backend.Source, at Moment) (l Location, err
 		break
 	}
 	full := p.Chain[0]
-	if at.TID != 0 && at.transaction() == 0 && full.Entry != nil && full.Entry.Previous != nil &&
+	if at.TID != 0 && at.GivenTID() == 0 && full.Entry != nil && full.Entry.Previous != nil &&
 		full.Made(c.now).After(at.Time) && c.Past.Listing.Removed(full.Entry.Previous.Name) {
 		l.Inferred, l.chosen = true, p
 	}

@@ -55,9 +55,8 @@ func (m Moment) asGiven() string {
 	return "the time " + fault.Time(t)
 }
 
-// transaction returns the tid by which the moment was given: its own, or the one that it is before. It is 0 for a
-// time.
-func (m Moment) transaction() filestorage.TID {
+// GivenTID returns the tid by which the moment was given: its own, or the one that it is before. It is 0 for a time.
+func (m Moment) GivenTID() filestorage.TID {
 	switch {
 	case m.TID == 0:
 		return 0

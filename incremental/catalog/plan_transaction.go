@@ -13,7 +13,7 @@ import (
 // Data.fs was replaced, several chains may span a tid that only one of them has.
 func (p *Plan) chooseTransaction(ctx context.Context) (repository.Chain, error) {
 	first, err := p.chooseMoment(ctx)
-	tid := p.At.transaction()
+	tid := p.At.GivenTID()
 	if err != nil || tid == 0 {
 		return first, err
 	}
@@ -60,7 +60,7 @@ func (p *Plan) namedChain(ctx context.Context, tid filestorage.TID) repository.S
 // Replaced returns Ended if a recovery that ends with the transaction last is not the state at the moment, and else 0.
 // The state before a transaction is that of its own chain, whatever another chain had at that time.
 func (p *Plan) Replaced(ctx context.Context, last filestorage.TID) filestorage.TID {
-	if tid := p.At.transaction(); last < p.Ended && (tid == 0 || !p.has(ctx, p.Chain, tid)) {
+	if tid := p.At.GivenTID(); last < p.Ended && (tid == 0 || !p.has(ctx, p.Chain, tid)) {
 		return p.Ended
 	}
 	return 0

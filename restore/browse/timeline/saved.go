@@ -165,12 +165,29 @@ func (s *Source) openJoined(ctx context.Context, base *filestorage.File, end sav
 	if err != nil {
 		return nil, err
 	}
+	if err := s.requireGivenTID(ctx, whole); err != nil {
+		return nil, err
+	}
 	f, err := s.openFile(ctx, whole, whole, 0)
 	if err == nil && sum != head.SHA256 {
 		f.Altered = fault.New(fault.Corrupt, "%s differs from the hash in its head", s.Data).
 			Remedy("check the content that was read from it; if the file is a copy, copy it again")
 	}
 	return f, err
+}
+
+// requireGivenTID returns an error if the moment was given by a tid that a file is known not to have. The error does
+// not match catalog.ErrMomentMissing: each base has the same transactions, so no other copy can help.
+func (s *Source) requireGivenTID(ctx context.Context, f *filestorage.File) error {
+	tid := s.At.GivenTID()
+	if tid == 0 {
+		return nil
+	}
+	if _, has, err := f.FindTID(ctx, tid); has || err != nil { // the search reports damage
+		return nil
+	}
+	missing := catalog.NoSuchTransaction(s.Data, tid)
+	return fault.New(fault.Gap, "%v", missing).Remedy("%s", fault.NextStep(missing))
 }
 
 // joined is a base, and a saved end from its first position on.

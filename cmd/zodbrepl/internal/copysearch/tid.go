@@ -96,31 +96,12 @@ func copyHas(ctx context.Context, c *app.Common, where site.Address, tid filesto
 	return catalog.RequireTransaction(ctx, place, tid) == nil
 }
 
-// FindInData reports whether a Data.fs has a transaction, and returns the one before it; 0 if a pack may have removed
-// that. It reads the headers from the end of the file back to the tid.
+// FindInData opens a Data.fs, and looks for a transaction as filestorage.File.FindTID does.
 func FindInData(ctx context.Context, data string, tid filestorage.TID) (previous filestorage.TID, has bool, _ error) {
 	f, closer, err := filestorage.Open(data)
 	if err != nil {
 		return 0, false, err
 	}
 	defer closer.Close()
-	ext, err := f.LastCommit(ctx)
-	if err != nil {
-		return 0, false, err
-	}
-
-	for t, err := range f.Backwards(ext.End) {
-		switch {
-		case err != nil || ctx.Err() != nil:
-			return 0, has, errors.Join(err, ctx.Err())
-		case has:
-			return t.TID, true, nil
-		case t.TID < tid:
-			return 0, false, nil
-		case t.TID == tid && t.Status == filestorage.StatusPacked:
-			return 0, true, nil
-		}
-		has = t.TID == tid
-	}
-	return 0, has, nil
+	return f.FindTID(ctx, tid)
 }
