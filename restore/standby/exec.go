@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/clock"
@@ -36,7 +38,9 @@ func startZEO(ctx context.Context, data, command string) error {
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", command)
 	cmd.Env = append(os.Environ(), "ZODBREPL_DATA="+data, "ZODBREPL_DATA_FILE=") // zodbrepl refuses both
 	cmd.Env = append(cmd.Env, nodename.Variables(ctx)...)
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // stdout has the result
+	if takesOutput(os.Stderr) { // a full or closed pipe would stop the command
+		cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr // stdout has the result
+	}
 	err := cmd.Run()
 	if err != nil {
 		err = fmt.Errorf("the command of --exec failed: %w", err) // its text may contain a secret
@@ -55,6 +59,16 @@ func startZEO(ctx context.Context, data, command string) error {
 		Keeping("the promotion stands").
 		Remedy("start the ZEO server by hand, and correct the command of --exec\n" +
 			"if the ZEO server has other databases as well, promote them first: it starts after the last one")
+}
+
+// takesOutput reports whether a write to a file would neither wait nor fail. A slow reader has a second to catch up.
+func takesOutput(f *os.File) bool {
+	polled := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
+	for {
+		if _, err := unix.Poll(polled, int(time.Second.Milliseconds())); err != unix.EINTR {
+			return polled[0].Revents == unix.POLLOUT
+		}
+	}
 }
 
 // lockedAt returns when the lock of the Data.fs was taken last: who takes it writes its pid into the file.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
@@ -53,6 +54,34 @@ func TestACommandThatFailsAfterItHasStartedTheServer(t *testing.T) {
 		require.NotContains(t, fault.Explain(err), "hunter2")
 		require.Equal(t, 1, fault.ExitCode(err))
 	})
+}
+
+func TestTheServerStartsAlthoughNobodyReadsTheLog(t *testing.T) {
+	for name, abandon := range map[string]func(r, w *os.File) error{
+		"closed": func(r, _ *os.File) error { return r.Close() },
+		"full": func(_, w *os.File) error {
+			fd := int(w.Fd())
+			for err := unix.SetNonblock(fd, true); err == nil; {
+				_, err = unix.Write(fd, make([]byte, 4096))
+			}
+			return unix.SetNonblock(fd, false)
+		},
+	} {
+		t.Run(name, restoretest.Simulated(func(t *testing.T) {
+			p := restoretest.Following(t)
+			r, w, err := os.Pipe()
+			require.NoError(t, err)
+			defer r.Close()
+			defer w.Close()
+			require.NoError(t, abandon(r, w))
+			defer func(stderr *os.File) { os.Stderr = stderr }(os.Stderr)
+			os.Stderr = w
+
+			const talks = "timeout 20 echo starting || exit;"
+			_, err = p.Promote(func(o *standby.PromoteOptions) { o.Exec = talks + server })
+			require.NoError(t, err)
+		}))
+	}
 }
 
 // A watch gives way to a promotion that then fails. A service manager must start it again, or nobody would follow.
