@@ -7,6 +7,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/backend/lockfile"
 	"zodbrepl/incremental/hints"
@@ -49,6 +50,16 @@ func (b *backup) lockOrLive(ctx context.Context) (lock *backend.Lock, err error)
 		err = busy
 	}
 	return lock, err
+}
+
+// deltaBeforeFull puts the commits of the live backup's journal into a delta, if --full is about to replace that
+// journal. A standby that does not have them counts its lag from the oldest. The entry of a delta has that time, and
+// the entry of a full backup does not.
+func (b *backup) deltaBeforeFull(ctx context.Context, o incremental.BackupOptions) {
+	if b.isBesideLive && o.Full && !o.Replaced {
+		o.Full, o.Deep = false, false
+		_, _ = b.increment(ctx, o) // the full backup is tried in any case, and reports what still fails
+	}
 }
 
 // liveIsRunning adds the next steps to the refusal of the lock for live backups.

@@ -53,8 +53,11 @@ func TestAFullOrDeepBackupWorksBesideTheLiveBackup(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			s := newLiveSite(t, kind, "")
 			require.Contains(t, s.run(75, "backup"), "--full")
+			s.requireDelivery()
+			deltas := len(s.stored(`\.deltafsz$`))
 			require.Contains(t, s.run(0, "backup --full -v"), "a full backup, because: asked for")
 			require.Len(t, s.stored(`\.fsz$`), 2)
+			require.Len(t, s.stored(`\.deltafsz$`), deltas+1, "it dates the lag of a standby that is stuck")
 			s.requireDelivery()
 			s.run(0, "backup --deep")
 
