@@ -62,7 +62,8 @@ type Caveat struct {
 	Next fault.Step
 }
 
-// caveatRows show each caveat once. They name its database, unless all have it.
+// caveatRows returns a note for each database whose problems may go unnoticed, with the step that ends this. If all
+// databases have the same note, it is shown once, without their names.
 func caveatRows(all []Checked) (rows []ui.Row) {
 	isShared := !slices.ContainsFunc(all, func(r Checked) bool { return r.Caveat.Text != all[0].Caveat.Text })
 	add := func(label, text string) {
