@@ -31,8 +31,8 @@ func IsSamePath(a, b string) bool {
 	return err == nil && oerr == nil && (realA != a || realB != b) && IsSamePath(realA, realB)
 }
 
-// comparePaths reports whether two paths lead to one file, and waits at most two seconds for their disks. After that it
-// returns an error of the kind fault.Unreachable: the paths may or may not be the same.
+// comparePaths reports whether two paths lead to one file, and waits at most two seconds for their disks. After that
+// it returns an error of the kind fault.Unreachable: the paths may or may not be the same.
 func comparePaths(a, b string) (isSame bool, err error) {
 	if a == b || a == "" || b == "" {
 		return a == b && a != "", nil

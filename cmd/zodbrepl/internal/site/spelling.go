@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// IsAlias reports whether two addresses are one copy, also through a symbolic link. If the disk of a directory does not
-// answer in time, that is not known, and it returns an error.
+// IsAlias reports whether two addresses are one copy, also through a symbolic link. If the disk of a directory does
+// not answer in time, that is not known, and it returns an error.
 func (a Address) IsAlias(b Address) (bool, error) {
 	if a.Is(b) {
 		return true, nil
