@@ -18,7 +18,7 @@ func (o observed) recoveryKeyFindings(ctx context.Context, s monitor.Status) []m
 		return nil
 	}
 	confirm := o.initStep("--key", "COPY")
-	found, _ := timeout.Get(ctx, app.Briefly("the keys"), func() ([]monitor.Finding, error) {
+	found, err := timeout.Get(ctx, app.Briefly("the keys"), func() ([]monitor.Finding, error) {
 		path, target := o.DB.SpareRecoveryKey()
 		if path == "" {
 			return nil, nil
@@ -27,6 +27,10 @@ func (o observed) recoveryKeyFindings(ctx context.Context, s monitor.Status) []m
 			Text: fmt.Sprintf("%s can be recovered only with %s, which is still on this master", target.Name, path),
 			Next: fault.Stepf("copy it to two places that survive the loss of this site, then as root: %s", confirm),
 		}}, nil
-	}, nil) // the target reports a key that cannot be read
+	}, nil)
+	if err != nil {
+		return []monitor.Finding{{Level: triage.Warning, Next: fault.Text("check the disk of the key files"),
+			Text: "cannot tell whether recovery.key is still on this master: " + fault.Line(err)}}
+	}
 	return found
 }

@@ -21,16 +21,17 @@ import (
 type slowSite struct {
 	t                             *testing.T
 	dir, link, config, data, repo string
+	delay                         string // of each look at the slow path
 }
 
 // newSlowSite writes the configuration, in which LINK is the linked directory and DIR the one above.
 func newSlowSite(t *testing.T, configuration string) slowSite {
-	testkit.Long(t, "each call that strace delays takes three seconds")
+	testkit.Long(t, "each call that strace delays takes seconds")
 	t.Parallel()
 	dir := t.TempDir()
 	site := mkdir(t, dir, "site")
 	s := slowSite{t: t, dir: dir, link: filepath.Join(dir, "link"), config: filepath.Join(dir, "zodbrepl.yaml"),
-		data: filepath.Join(site, "Data.fs"), repo: mkdir(t, site, "repo")}
+		data: filepath.Join(site, "Data.fs"), repo: mkdir(t, site, "repo"), delay: "3s"}
 	require.NoError(t, os.Symlink(site, s.link))
 	mkdir(t, dir, "target")
 	g, err := fixtures.Create(s.data, fixtures.Options{NoSync: true})
@@ -47,7 +48,7 @@ func newSlowSite(t *testing.T, configuration string) slowSite {
 func (s slowSite) requireFailure(slow, want string, args ...string) {
 	s.t.Helper()
 	strace := exec.Command("strace", "-f", "-o", filepath.Join(s.dir, "trace"), "-e", "trace=newfstatat",
-		"-e", "inject=newfstatat:delay_enter=3s", "-P", filepath.Join(s.link, slow), binary)
+		"-e", "inject=newfstatat:delay_enter="+s.delay, "-P", filepath.Join(s.link, slow), binary)
 	strace.Args = append(append(strace.Args, args...), "--config", s.config)
 	out, err := strace.CombinedOutput()
 	require.Error(s.t, err, "%s: %s", slow, out)
@@ -81,4 +82,15 @@ func TestASlowDiskSendsNoPlainText(t *testing.T) {
 	sent, err := os.ReadDir(other)
 	require.NoError(t, err)
 	require.Empty(t, sent)
+}
+
+func TestASlowDiskHidesNoRecoveryKeyFromCheck(t *testing.T) {
+	s := newSlowSite(t, `storages:
+  main: {data: LINK/Data.fs, repository: LINK/repo, targets: [DIR/target], key: LINK/keys/writer.key}
+`)
+	zodbrepl(t, "keygen", "--output", filepath.Join(s.link, "keys"))
+	zodbrepl(t, "backup", "--config", s.config)
+
+	s.delay = "8s"
+	s.requireFailure("keys/recovery.key", "cannot tell whether recovery.key is still on this master", "check")
 }
