@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/datafs"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/finding"
@@ -40,7 +41,7 @@ func (o *backupOptions) checkName(ctx context.Context) error {
 		return err
 	}
 	o.named, err = repository.CheckFreeName(ctx, repo, name, func() (filestorage.TID, error) {
-		return lastOf(ctx, o.Data)
+		return datafs.LastTID(ctx, o.Data)
 	})
 	return app.Keeping(err, "nothing was backed up")
 }
@@ -102,7 +103,7 @@ func (b *backup) patiently(ctx context.Context, do func() error) (err error) {
 // nameBesideLive names a moment that the running live backup has copied, with every commit made so far. The name makes
 // that backup write an increment. A shipment has to wait for it, since it sends no journal.
 func (b *backup) nameBesideLive(ctx context.Context) (doc backupDocument, err error) {
-	tid, err := lastOf(ctx, b.Data)
+	tid, err := datafs.LastTID(ctx, b.Data)
 	if err != nil {
 		return doc, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/datafs"
 	"zodbrepl/internal/testing/sshtest"
 )
 
@@ -17,7 +18,7 @@ func TestEveryCommandFindsAPrunedMomentOverSFTP(t *testing.T) {
 	p := newPair(t, sshtest.Options{})
 	p.run(0, "ship", "-r", "repo", "--target", p.url())
 	at := p.clock.Add(30 * time.Minute).Format(time.RFC3339)
-	tid, err := lastOf(t.Context(), "Data.fs")
+	tid, err := datafs.LastTID(t.Context(), "Data.fs")
 	require.NoError(t, err)
 	p.run(0, "export", "-f", "Data.fs", "--oid", "0", "-o", "want.zexp")
 	then, err := os.ReadFile("Data.fs")

@@ -7,6 +7,8 @@ import (
 	"syscall"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/datafs"
+	"zodbrepl/cmd/zodbrepl/internal/rollback"
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
@@ -108,22 +110,22 @@ func (p *inPlace) isRollback(ctx context.Context, doc inPlaceDocument) bool {
 // settle makes a Data.fs that may have lost commits ready for ZEO and for any backup. It writes nothing into the
 // repository.
 func (p *inPlace) settle(ctx context.Context, isRollback bool) error {
-	earlier := readPendingRollback(ctx, p.output)
+	earlier := rollback.ReadPending(ctx, p.output)
 	if err := p.expireCaches(ctx); err != nil || !isRollback {
 		return err
 	}
 
-	last, err := lastOf(ctx, p.output)
+	last, err := datafs.LastTID(ctx, p.output)
 	if err != nil {
 		return err
 	}
-	r := pendingRollback{LastTID: last, HasUnsaved: p.intent.HasUnsaved || p.stale != nil}
+	r := rollback.Pending{LastTID: last, HasUnsaved: p.intent.HasUnsaved || p.stale != nil}
 	isPending := earlier != nil && earlier.LastTID == last
 	if p.stale == nil && (isPending || !r.HasUnsaved && p.lastSaved(ctx) == last) { // an earlier run has come here
 		return nil
 	}
 	r.NeedsFull = p.stale != nil || r.HasUnsaved && transport.FindAhead(ctx, p.backup.site) != nil
-	if err := r.write(p.output); err != nil {
+	if err := r.Write(p.output); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "rollback pending")
@@ -139,7 +141,7 @@ func (p *inPlace) expireCaches(ctx context.Context) error {
 	}
 	o := clientcache.Options{From: filestorage.MagicSize, Lost: p.intent.Horizon,
 		Count: clientcache.QueueSize(data, p.QueueSize)}
-	_ = walkBack(ctx, p.output, func(t filestorage.Transaction) bool { // Expire reports an error
+	_ = datafs.WalkBack(ctx, p.output, func(t filestorage.Transaction) bool { // Expire reports an error
 		o.From = t.End()
 		return t.IsEmpty() && t.TID > o.Lost
 	})
@@ -151,7 +153,7 @@ func (p *inPlace) recordOnly(ctx context.Context) error {
 	if ahead := p.findAhead(ctx); ahead != nil {
 		p.stale = &staleHost{Ahead: *ahead}
 	}
-	if readPendingRollback(ctx, p.output) == nil {
+	if rollback.ReadPending(ctx, p.output) == nil {
 		if err := p.settle(ctx, true); err != nil {
 			return err
 		}

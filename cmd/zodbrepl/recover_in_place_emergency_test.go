@@ -16,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/datafs"
+	"zodbrepl/cmd/zodbrepl/internal/rollback"
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/internal/sys/crashpoint"
@@ -35,7 +37,7 @@ func requireExpired(t *testing.T, state []byte, data string) {
 }
 
 func (s *offsite) lastTID() filestorage.TID {
-	tid, err := lastOf(s.t.Context(), s.data)
+	tid, err := datafs.LastTID(s.t.Context(), s.data)
 	require.NoError(s.t, err)
 	return tid
 }
@@ -43,8 +45,8 @@ func (s *offsite) lastTID() filestorage.TID {
 // requireNoRecords requires that no record of a recovery in place is left.
 func (s *offsite) requireNoRecords() {
 	s.t.Helper()
-	require.NoFileExists(s.t, s.data+intentExt)
-	require.NoFileExists(s.t, s.data+pendingExt)
+	require.NoFileExists(s.t, s.data+rollback.IntentExt)
+	require.NoFileExists(s.t, s.data+rollback.PendingExt)
 }
 
 // mountings make the repository unwritable, and undo that. $? is the exit code of the command between them.
@@ -131,7 +133,7 @@ func TestAStandbyFollowsTheDiscardOfCommitsThatOnlyAJournalHas(t *testing.T) {
 			} else {
 				live := s.start(next)
 				until(t, "the rollback is shipped", func() bool {
-					_, err := os.Stat(s.data + pendingExt)
+					_, err := os.Stat(s.data + rollback.PendingExt)
 					return err != nil
 				})
 				s.stop(live)

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"zodbrepl/cmd/zodbrepl/internal/rollback"
 )
 
 const undoLatest = "recover --in-place --at before:latest"
@@ -13,7 +15,7 @@ func TestARecoveryInPlaceEndsWhenZEOMayStart(t *testing.T) {
 	s := newBadDay(t, "directory")
 	s.run(0, "backup")
 	require.Contains(t, s.runUnwritable("read-only", 1, undoLatest), "start ZEO")
-	require.NoFileExists(t, s.data+intentExt)
+	require.NoFileExists(t, s.data+rollback.IntentExt)
 
 	s.upload(12, "good")
 	good := s.read(s.data)
@@ -29,16 +31,16 @@ func TestALapsedRecoveryInPlaceUndoesNoLaterBackup(t *testing.T) {
 	s := newSnapshotDay(t, "directory")
 	const line = "recover --in-place --at latest"
 	killAt(t, "rollback shipped", line)
-	lapsed := s.read(s.data + intentExt)
+	lapsed := s.read(s.data + rollback.IntentExt)
 	s.run(0, "backup")
-	require.FileExists(t, s.data+intentExt, "nothing was committed")
+	require.FileExists(t, s.data+rollback.IntentExt, "nothing was committed")
 
 	s.upload(13, "weeks later")
 	s.run(0, "backup")
-	_, err := os.Stat(s.data + intentExt)
+	_, err := os.Stat(s.data + rollback.IntentExt)
 	own := s.read(s.data)
 
-	require.NoError(t, os.WriteFile(s.data+intentExt, lapsed, 0o640))
+	require.NoError(t, os.WriteFile(s.data+rollback.IntentExt, lapsed, 0o640))
 	require.NoError(t, os.Remove(s.data))
 	require.NotContains(t, s.run(0, line), "continuing")
 	require.Equal(t, own, s.read(s.data)[:len(own)])
@@ -47,14 +49,14 @@ func TestALapsedRecoveryInPlaceUndoesNoLaterBackup(t *testing.T) {
 
 func TestRejoinRemovesTheRecordsOfARecoveryInPlace(t *testing.T) {
 	s := newBadDay(t, "directory")
-	for _, ext := range []string{intentExt, pendingExt} {
+	for _, ext := range []string{rollback.IntentExt, rollback.PendingExt} {
 		require.NoError(t, os.WriteFile("b/Data.fs"+ext, []byte("{}"), 0o640))
 	}
 	s.run(0, "rejoin --dry-run"+asStandby)
-	require.FileExists(t, "b/Data.fs"+intentExt)
+	require.FileExists(t, "b/Data.fs"+rollback.IntentExt)
 	s.run(0, "rejoin"+asStandby)
-	require.NoFileExists(t, "b/Data.fs"+intentExt)
-	require.NoFileExists(t, "b/Data.fs"+pendingExt)
+	require.NoFileExists(t, "b/Data.fs"+rollback.IntentExt)
+	require.NoFileExists(t, "b/Data.fs"+rollback.PendingExt)
 }
 
 func TestARecoveryInPlaceDoesNotTakeAnEmptyTransactionForTheLatest(t *testing.T) {

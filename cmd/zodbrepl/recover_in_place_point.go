@@ -6,6 +6,8 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/copysearch"
+	"zodbrepl/cmd/zodbrepl/internal/datafs"
+	"zodbrepl/cmd/zodbrepl/internal/rollback"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/backend"
@@ -58,8 +60,8 @@ func (p *inPlace) refuseEmptyLatest(ctx context.Context) error {
 	if !p.point.Latest || !p.point.Before {
 		return nil
 	}
-	last, _ := lastOf(ctx, p.output) // 0 after an error
-	work := lastWork(ctx, p.output)
+	last, _ := datafs.LastTID(ctx, p.output) // 0 after an error
+	work := datafs.LastWork(ctx, p.output)
 	isPacked := endsWithPackedEmpty(ctx, p.output)
 	if !isPacked && (work == 0 || work >= last) {
 		return nil
@@ -94,13 +96,13 @@ func (p *inPlace) locateInBackups(ctx context.Context) (restore.RecoverResult, e
 
 // locateUnsaved finds the recovery point among the commits that the next backup would save.
 func (p *inPlace) locateUnsaved(ctx context.Context) (res restore.RecoverResult, ok bool) {
-	last, _ := lastOf(ctx, p.output) // 0 after an error
+	last, _ := datafs.LastTID(ctx, p.output) // 0 after an error
 	saved := p.lastSaved(ctx)
 	if p.point.Name != "" || saved == 0 || last <= saved {
 		return res, false
 	}
 	first := saved + 1
-	if pending := readPendingRollback(ctx, p.output); pending.isUnrecorded() && !p.hasSaved(ctx) {
+	if pending := rollback.ReadPending(ctx, p.output); pending.IsUnrecorded() && !p.hasSaved(ctx) {
 		first = pending.LastTID
 	} else if !p.hasSaved(ctx) {
 		return res, false
@@ -135,7 +137,7 @@ func (p *inPlace) isTransaction(ctx context.Context, v moment.Value) bool {
 // lastUpTo counts the transactions of a Data.fs from first up to a tid, and returns the last one. 0 means no limit.
 func lastUpTo(ctx context.Context, data string, first, tid filestorage.TID) (last filestorage.Transaction,
 	count int64) {
-	err := walkBack(ctx, data, func(t filestorage.Transaction) bool {
+	err := datafs.WalkBack(ctx, data, func(t filestorage.Transaction) bool {
 		if t.TID >= first && (tid == 0 || t.TID <= tid) {
 			if count++; count == 1 {
 				last = t
@@ -149,41 +151,10 @@ func lastUpTo(ctx context.Context, data string, first, tid filestorage.TID) (las
 	return last, count
 }
 
-// walkBack visits the transactions of a Data.fs, the newest first, until visit returns false.
-func walkBack(ctx context.Context, data string, visit func(filestorage.Transaction) bool) error {
-	f, closer, err := filestorage.Open(data)
-	if err != nil {
-		return err
-	}
-	defer closer.Close()
-	ext, err := f.LastCommit(ctx)
-	if err != nil {
-		return err
-	}
-
-	for t, err := range f.Backwards(ext.End) {
-		if err != nil || !visit(t) {
-			return err
-		}
-	}
-	return nil
-}
-
-// lastWork returns the last transaction of a Data.fs that is not empty; 0 if none can be read.
-func lastWork(ctx context.Context, data string) (tid filestorage.TID) {
-	_ = walkBack(ctx, data, func(t filestorage.Transaction) bool {
-		if !t.IsEmpty() {
-			tid = t.TID
-		}
-		return tid == 0
-	})
-	return tid
-}
-
-// endsWithPackedEmpty reports whether the transaction of lastWork was empty until a pack gave it the root's data. That
+// endsWithPackedEmpty reports whether the transaction of LastWork was empty until a pack gave it the root's data. That
 // pack may have removed the last commit.
 func endsWithPackedEmpty(ctx context.Context, data string) (isPacked bool) {
-	_ = walkBack(ctx, data, func(t filestorage.Transaction) bool {
+	_ = datafs.WalkBack(ctx, data, func(t filestorage.Transaction) bool {
 		if t.IsEmpty() {
 			return true
 		}
@@ -205,7 +176,7 @@ func (p *inPlace) lastSaved(ctx context.Context) filestorage.TID {
 
 // hasSaved reports whether Data.fs continues the newest state of the repository.
 func (p *inPlace) hasSaved(ctx context.Context) bool {
-	has, isPacked := keeps(ctx, p.output, p.lastSaved(ctx))
+	has, isPacked := datafs.Keeps(ctx, p.output, p.lastSaved(ctx))
 	return has || isPacked
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"zodbrepl/cmd/zodbrepl/internal/datafs"
+	"zodbrepl/cmd/zodbrepl/internal/rollback"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/moment"
@@ -29,7 +31,7 @@ func (p *inPlace) examineTargets(ctx context.Context) error {
 	if ahead == nil {
 		return ctx.Err()
 	}
-	if has, _ := keeps(ctx, p.output, ahead.Last); has { // only the repository is stale
+	if has, _ := datafs.Keeps(ctx, p.output, ahead.Last); has { // only the repository is stale
 		if p.DryRun || p.isRehearsal {
 			return nil
 		}
@@ -39,7 +41,7 @@ func (p *inPlace) examineTargets(ctx context.Context) error {
 		return nil // the backup fails in the same way, and the recovery goes on
 	}
 
-	own := max(lastWork(ctx, p.output), p.lastSaved(ctx))
+	own := max(datafs.LastWork(ctx, p.output), p.lastSaved(ctx))
 	p.stale = &staleHost{Ahead: *ahead, hasOwnCommits: own > ahead.Last}
 	p.stale.IsForked = ahead.IsForked || p.stale.hasOwnCommits
 	if p.point == nil || !p.point.Latest {
@@ -58,7 +60,7 @@ func (p *inPlace) findAhead(ctx context.Context) *transport.Ahead {
 	o := p.backup.site
 	o.Log = p.out.Logger()
 	ahead := transport.FindAhead(ctx, o)
-	if ahead != nil && ahead.IsOnlyJournal && (p.intent.HasUnsaved || readPendingRollback(ctx, p.output) != nil) {
+	if ahead != nil && ahead.IsOnlyJournal && (p.intent.HasUnsaved || rollback.ReadPending(ctx, p.output) != nil) {
 		return nil
 	}
 	return ahead
@@ -110,7 +112,7 @@ func (p *inPlace) reasonToKeep(ctx context.Context, planned restore.RecoverResul
 	if p.stale == nil || p.discard {
 		return ""
 	}
-	switch last := lastWork(ctx, p.output); {
+	switch last := datafs.LastWork(ctx, p.output); {
 	case last > p.stale.Last:
 		return "it has the commits that were made since this host went back to an older state"
 	case last > p.lastSaved(ctx) && planned.Repository == p.backup.base.Repository.String():

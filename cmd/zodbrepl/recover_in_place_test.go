@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/datafs"
+	"zodbrepl/cmd/zodbrepl/internal/rollback"
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
@@ -139,13 +141,13 @@ func TestTheSameCommandKeepsTheCommitsOfAServerThatStartedAfterAnInterruption(t 
 	require.Contains(t, s.run(3, s.undo()), "has commits that were made since")
 	requireExpired(t, own, s.data)
 	s.requireRecovered("-r READ")
-	require.NoFileExists(t, s.data+intentExt)
+	require.NoFileExists(t, s.data+rollback.IntentExt)
 }
 
 // lastButOne makes the state before the last commit the good one.
 func (s *badDay) lastButOne() filestorage.TID {
 	s.goodData, s.goodBlobs = s.read("b/Data.fs"), blobsIn(s.t, s.blobs)
-	tid, err := lastOf(s.t.Context(), "b/Data.fs")
+	tid, err := datafs.LastTID(s.t.Context(), "b/Data.fs")
 	require.NoError(s.t, err)
 	return tid
 }
@@ -216,7 +218,7 @@ func TestNoDatabaseIsRecoveredInPlaceWhileTheServerOfAnotherRuns(t *testing.T) {
 
 	require.Contains(t, said(t, 75, "recover --in-place --at 10:05"), "database other")
 	require.Greater(t, sizeOfData(t, "main"), first)
-	require.NoFileExists(t, "main/Data.fs"+intentExt)
+	require.NoFileExists(t, "main/Data.fs"+rollback.IntentExt)
 	said(t, 2, "recover --in-place --at before:latest")
 	said(t, 0, "recover --in-place --at 10:05 --storage main")
 	requireCutAt(t, first, "main")
@@ -229,7 +231,7 @@ func TestARecoveryInPlaceRefusesWithoutAChange(t *testing.T) {
 		s.run(code, "recover --in-place "+line)
 	}
 	testkit.RequireSame(t, s.atLast, s.read(s.data))
-	require.NoFileExists(t, s.data+intentExt)
+	require.NoFileExists(t, s.data+rollback.IntentExt)
 
 	s.blobSite = blobSite{t, "b/Data.fs", "b/blobs", plainBlob}
 	s.configure("targets: ['WRITE']\nfrom: 'READ'\nnode-name: b")
@@ -266,7 +268,7 @@ func TestARecoveryInPlaceKeepsTheCommitsThatCannotBeBackedUp(t *testing.T) {
 	own := s.read(s.data)
 	refusal := s.run(5, s.undo())
 	testkit.RequireSame(t, own, s.read(s.data))
-	require.NoFileExists(t, s.data+intentExt)
+	require.NoFileExists(t, s.data+rollback.IntentExt)
 
 	s.run(0, stepIn(t, refusal, "recover --discard"))
 	requireExpired(t, s.goodData, s.data)
@@ -285,7 +287,7 @@ func TestARecoveryInPlaceKeepsABlobWhoseBackupIsDamaged(t *testing.T) {
 	s := newBadDay(t, "directory")
 	s.upload(12, "the only good copy")
 	s.run(0, "backup")
-	tid, err := lastOf(t.Context(), s.data)
+	tid, err := datafs.LastTID(t.Context(), s.data)
 	require.NoError(t, err)
 	stored := filepath.Join("repo", blob.Store.Path(1012, tid))
 	require.NoError(t, errors.Join(os.Remove(stored), os.WriteFile(stored, []byte("the only good cop?"), 0o440)))
@@ -318,13 +320,13 @@ func TestTheNoticeOfAnEarlierReleaseDoesNoHarm(t *testing.T) {
 		"horizon_tid": %q, "given_at": "before:latest", "exact_at": %q}`, s.last, s.good)
 	for _, dir := range []string{"repo", s.dir} {
 		require.NoError(t, os.MkdirAll(dir+"/findings", 0o750))
-		require.NoError(t, os.WriteFile(dir+"/"+releasedIntent, []byte(notice), 0o640))
+		require.NoError(t, os.WriteFile(dir+"/"+rollback.ReleasedIntent, []byte(notice), 0o640))
 	}
 	require.Contains(t, s.run(0, "rejoin"+asStandby), "nothing to do")
 
 	require.Contains(t, s.run(0, "recover --in-place --at before:latest"), "continuing an interrupted recovery")
 	requireExpired(t, s.goodData, s.data)
-	require.NoFileExists(t, "repo/"+releasedIntent)
+	require.NoFileExists(t, "repo/"+rollback.ReleasedIntent)
 	s.requireFollowing()
 	s.run(0, "check")
 	s.run(0, "verify -r READ")
@@ -375,7 +377,7 @@ func TestTheServicesKeepRunningThroughARecoveryInPlace(t *testing.T) {
 	target := t.TempDir()
 	master, standby := newServedMaster(t, target).serve(), newServedStandby(t, target).serve()
 	master.commit()
-	good, err := lastOf(t.Context(), master.data)
+	good, err := datafs.LastTID(t.Context(), master.data)
 	require.NoError(t, err)
 	goodData, err := os.ReadFile(master.data)
 	require.NoError(t, err)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 
+	"zodbrepl/cmd/zodbrepl/internal/rollback"
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
@@ -31,8 +32,8 @@ func (o *rejoinOptions) runInTurn(ctx context.Context, r rejoin.Options) (res re
 
 // forgetRecovery removes the records of a recovery in place, which would apply again after a promotion.
 func forgetRecovery(data string) error {
-	if err := durable.Remove(data+intentExt, data+pendingExt); err != nil {
-		return fault.Unwritable(data+intentExt, err, "run this command again")
+	if err := durable.Remove(data+rollback.IntentExt, data+rollback.PendingExt); err != nil {
+		return fault.Unwritable(data+rollback.IntentExt, err, "run this command again")
 	}
 	return nil
 }

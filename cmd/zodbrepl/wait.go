@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/datafs"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
@@ -121,7 +122,7 @@ func runWait(ctx context.Context, o *waitOptions, out *ui.Console) error {
 	case tid != "":
 		doc.TID, err = parseWaitedTID(tid)
 	default:
-		doc.TID, err = lastOf(ctx, data)
+		doc.TID, err = datafs.LastTID(ctx, data)
 	}
 	if err != nil {
 		return err
@@ -150,18 +151,4 @@ func parseWaitedTID(text string) (filestorage.TID, error) {
 		return 0, other
 	}
 	return 0, fault.New(fault.Usage, "wait").Because(err).Remedy("zodbrepl inspect shows the tids of a Data.fs")
-}
-
-func lastOf(ctx context.Context, path string) (filestorage.TID, error) {
-	f, closer, err := filestorage.Open(path)
-	if err != nil {
-		return 0, err
-	}
-	defer closer.Close()
-	ext, err := f.LastCommit(ctx)
-	if err != nil {
-		return 0, err
-	}
-	t, _, err := f.LastBefore(ext.End)
-	return t.TID, err
 }

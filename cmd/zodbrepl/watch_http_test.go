@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/datafs"
 	"zodbrepl/internal/testing/testkit"
 )
 
@@ -58,7 +59,7 @@ func TestARunningWatchAnswersOverHTTP(t *testing.T) {
 	})
 	require.Contains(t, body, "<h1>All is well</h1>")
 	require.Contains(t, body, "Last transactions")
-	last, err := lastOf(t.Context(), master)
+	last, err := datafs.LastTID(t.Context(), master)
 	require.NoError(t, err)
 	code, body = get("/transactions")
 	require.Equal(t, 200, code)
