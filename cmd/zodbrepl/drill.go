@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/examination"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
@@ -97,10 +98,10 @@ func runDrill(ctx context.Context, o *drillOptions, out *ui.Console) error {
 		return err
 	}
 	defer place.Close()
-	trial := examinationOfRepository(&o.Common, finding.UnfinishedDrill, finding.Thorough, place)
-	defer trial.begin(ctx, &o.Common)()
+	trial := examination.OfRepository(o.DB, finding.UnfinishedDrill, finding.Thorough, place)
+	defer trial.Begin(ctx)()
 	if err := app.LowerPriority(o.Command, o.nice, out.Logger()); err != nil {
-		trial.failed(ctx, out.Logger(), err)
+		trial.Failed(ctx, out.Logger(), err)
 		return err
 	}
 	tell, tellBlobs, done := out.SiteProgress("drill")
@@ -116,9 +117,9 @@ func runDrill(ctx context.Context, o *drillOptions, out *ui.Console) error {
 	res, err := restore.Drill(ctx, drill)
 	done()
 	if err == nil || res.Problem != "" {
-		trial.finished(ctx, out.Logger())
+		trial.Finished(ctx, out.Logger())
 	} else {
-		trial.failed(ctx, out.Logger(), err)
+		trial.Failed(ctx, out.Logger(), err)
 	}
 	if !res.OK && res.Problem == "" {
 		return err // it proves nothing

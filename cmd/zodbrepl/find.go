@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
@@ -108,7 +109,7 @@ func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
 			advisor := o.Advisor()
 			for i, item := range some {
 				some[i].Command = o.suggest(advisor, getting(item, o.at != ""), item.Origin)
-				at := lastMoment(item.Removal, item.LastTID)
+				at := lostwork.LastMoment(item.Removal, item.LastTID)
 				some[i].RestoreCommand = o.restoreCommand(advisor, item.ScriptName, at, item.Origin)
 			}
 			return p.print(a, func(w io.Writer, users render.Users) { printMatches(w, some, users, hints) })
@@ -132,9 +133,9 @@ func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
 // getting returns the command that writes the wanted file of an item, exports the item, or shows a current tool.
 // hasMoment: the search was of the state at --at.
 func getting(m inventory.Match, hasMoment bool) fault.Command {
-	which := itemOptions(m.Item, m.HadPath)
+	which := lostwork.ItemOptions(m.Item, m.HadPath)
 	if m.IsDeleted || hasMoment {
-		which = append(which, "--at", lastMoment(m.Removal, m.LastTID))
+		which = append(which, "--at", lostwork.LastMoment(m.Removal, m.LastTID))
 	}
 
 	switch {
@@ -147,7 +148,7 @@ func getting(m inventory.Match, hasMoment bool) fault.Command {
 	case m.HasParent:
 		which = append(which, "--cut-parents")
 	}
-	return fault.Run("export", which...).With("-o", exportName(m.Item))
+	return fault.Run("export", which...).With("-o", lostwork.ExportName(m.Item))
 }
 
 func printMatches(w io.Writer, all []inventory.Match, users render.Users, hints *restoreHints) {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
@@ -18,9 +18,6 @@ import (
 	"zodbrepl/restore/browse/graph"
 	"zodbrepl/restore/browse/period"
 )
-
-// namingLimit is how long the search for the changed items may delay a command. Tests change it.
-var namingLimit = 15 * time.Second
 
 // shownItems is how many items a command prints. Its JSON has all, and so has the listing of rejoin.
 const shownItems = 20
@@ -34,21 +31,10 @@ type lostWork struct {
 	isUndone bool
 }
 
-// findLostWork reads the work after a transaction in a Data.fs that is about to lose it. No content of the database
-// makes it fail.
-func findLostWork(ctx context.Context, p *ui.StepProgress, data string, since filestorage.TID) (work *period.Work) {
-	ctx, cancel := context.WithTimeoutCause(ctx, namingLimit, fmt.Errorf("the search was ended after %s", namingLimit))
-	defer cancel()
+// findLostWork is lostwork.Find with a progress bar.
+func findLostWork(ctx context.Context, p *ui.StepProgress, data string, since filestorage.TID) *period.Work {
 	defer p.End()
-	defer func() {
-		if failure := recover(); failure != nil {
-			work = &period.Work{IsPartial: true, Problems: []string{fmt.Sprint("internal error: ", failure)}}
-		}
-	}()
-
-	r := p.Request()
-	r.Data, r.Since = data, since
-	return new(period.WorkSince(ctx, r))
+	return lostwork.Find(ctx, p.Request(), data, since)
 }
 
 // optionsForBackups returns the options with which a suggested command finds the backups: those of the configuration,
@@ -81,49 +67,10 @@ func savedOptions(c *app.Common, saved string, isWhole bool) []any {
 // summarise returns all items, for the listing of the saved file that the options source read.
 func (l *lostWork) summarise(source []any) string {
 	l.source = source
-	l.addCommands()
+	lostwork.AddCommands(l.Work, source)
 	var text strings.Builder
 	l.print(&text, len(l.Items))
 	return text.String()
-}
-
-// addCommands gives each item the commands that get it out of the saved file.
-func (l lostWork) addCommands() {
-	for i, it := range l.Items {
-		for _, c := range commandsFor(it) {
-			l.Items[i].Commands = append(l.Items[i].Commands, c.With(l.source...).String())
-		}
-	}
-}
-
-// selecting returns the options that select the last state of an item.
-func selecting(it period.ChangedItem) []any {
-	which := itemOptions(it.Item, it.HadPath)
-	if it.Kind != browse.Deleted {
-		return which
-	}
-	return append(which, "--at", lastMoment(it.LastChange, it.LastTID))
-}
-
-// exportOf returns the command that exports the last state of an item.
-func exportOf(it period.ChangedItem) fault.Command {
-	return fault.Run("export", selecting(it)...).With("--cut-parents", "-o", exportName(it.Item))
-}
-
-func commandsFor(it period.ChangedItem) (all []fault.Command) {
-	which := selecting(it)
-	for _, f := range it.Files {
-		dump := fault.Run("dump", which...)
-		if len(it.Files) > 1 || it.HasMembers {
-			dump = dump.With("--field", f.Field)
-		}
-		all = append(all, dump.With("-o", f.Name))
-	}
-	// The import of a folder or a tool that the new master has too would replace the work that was done there since.
-	if it.Kind != browse.Created && (it.HasMembers || it.IsTool) || it.Path == "/" {
-		return append(all, fault.Run("show", which...))
-	}
-	return append(all, exportOf(it))
 }
 
 // print prints at most limit items, and how to get those that are missing.

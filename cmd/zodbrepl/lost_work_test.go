@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/filestorage"
 	"zodbrepl/fixtures"
 	"zodbrepl/incremental/blob"
@@ -175,9 +176,9 @@ func TestTheLostWorkIsReadFromAWholeSavedFile(t *testing.T) {
 }
 
 func TestARejoinDoesNotWaitForTheNamesOfItems(t *testing.T) {
-	limit := namingLimit
-	namingLimit = 0
-	t.Cleanup(func() { namingLimit = limit })
+	limit := lostwork.Limit
+	lostwork.Limit = 0
+	t.Cleanup(func() { lostwork.Limit = limit })
 	s := newFailedSite(t, "directory")
 	s.goOn(false)
 	report, saved := s.rejoin("")
@@ -194,9 +195,9 @@ func TestARejoinDoesNotWaitForTheNamesOfItems(t *testing.T) {
 
 func TestTheListingHasAllItemsOfManyLostCommits(t *testing.T) {
 	s, n := newFailedSite(t, "directory"), testkit.Size(30, 3000)
-	limit := namingLimit
-	namingLimit *= 100
-	t.Cleanup(func() { namingLimit = limit })
+	limit := lostwork.Limit
+	lostwork.Limit *= 100
+	t.Cleanup(func() { lostwork.Limit = limit })
 	s.goOn(false)
 	entries := []any{"docs", docsOID}
 	for i := range filestorage.OID(n) {

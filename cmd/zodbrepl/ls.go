@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
@@ -90,7 +91,7 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	}
 
 	if l.Lost != nil {
-		lostWork{Work: l.Lost, source: o.fileOptions(l.Data)}.addCommands()
+		lostwork.AddCommands(l.Lost, o.fileOptions(l.Data))
 	}
 	return cmp.Or(items.end(l), l.Err())
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 
+	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
@@ -20,7 +21,8 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 		advisor := o.Advisor()
 		for i, r := range all {
 			all[i].Command = o.suggest(advisor, restoring(r), r.Origin)
-			all[i].RestoreCommand = o.restoreCommand(advisor, r.ScriptName, lastMoment(&r.By, r.LastTID), r.Origin)
+			at := lostwork.LastMoment(&r.By, r.LastTID)
+			all[i].RestoreCommand = o.restoreCommand(advisor, r.ScriptName, at, r.Origin)
 		}
 	}
 
@@ -54,9 +56,9 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 // restoring returns the command that exports a removed item, or finds one that has moved.
 func restoring(r inventory.Removal) fault.Command {
 	if r.IsMoved {
-		return fault.Run("show", itemOptions(browse.Item{OID: r.PresentOID}, false)...).With("--referrers")
+		return fault.Run("show", lostwork.ItemOptions(browse.Item{OID: r.PresentOID}, false)...).With("--referrers")
 	}
-	return exportCommandOf(r.Item, r.HadPath, r.HasParent, lastMoment(&r.By, r.LastTID))
+	return lostwork.ExportCommand(r.Item, r.HadPath, r.HasParent, lostwork.LastMoment(&r.By, r.LastTID))
 }
 
 func printRemovals(w io.Writer, all []inventory.Removal, users render.Users, hints *restoreHints) {

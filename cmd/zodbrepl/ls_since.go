@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage/moment"
@@ -95,16 +96,16 @@ func (o *objectOptions) addChangeCommands(l *period.Listing, rows []period.Chang
 	advisor := o.Advisor()
 	for i, it := range rows {
 		if it.Kind == browse.Deleted && it.BackAs == 0 {
-			at := lastMoment(it.LastChange, it.LastTID)
-			export := exportCommandOf(it.Item, it.HadPath, it.HasParent, at)
+			at := lostwork.LastMoment(it.LastChange, it.LastTID)
+			export := lostwork.ExportCommand(it.Item, it.HadPath, it.HasParent, at)
 			rows[i].Commands = []string{o.suggest(advisor, export, it.From)}
 			rows[i].RestoreCommand = o.restoreCommand(advisor, it.ScriptName, at, it.From)
 			continue
 		}
 
-		show := fault.Run("show", selecting(it)...)
+		show := fault.Run("show", lostwork.LastStateOptions(it)...)
 		if it.BackAs != 0 {
-			show = fault.Run("show", itemOptions(browse.Item{OID: it.BackAs}, false)...)
+			show = fault.Run("show", lostwork.ItemOptions(browse.Item{OID: it.BackAs}, false)...)
 		}
 		if it.Kind == browse.Changed || it.Kind == browse.Unknown || it.Changed != nil {
 			show = show.With("--history", "--diff", "--since", l.After.String())

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
+	"zodbrepl/cmd/zodbrepl/internal/references"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/backend/dirlimit"
@@ -157,7 +158,7 @@ func (o *pruneOptions) veto(place backend.Source, p retention.Options, log *slog
 				v.longer = append(v.longer, c.Address)
 			}
 		}
-		return errors.Join(o.vetoForReferences(ctx, p.Keep, log), v.veto(ctx, goes, last))
+		return errors.Join(references.Veto(ctx, o.DB, p.Keep, log), v.veto(ctx, goes, last))
 	}
 }
 

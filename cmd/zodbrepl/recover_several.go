@@ -2,13 +2,11 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/references"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
@@ -48,7 +46,7 @@ func runRecoveries(ctx context.Context, r *app.Request) error {
 
 // reportFit checks the references between databases that were recovered together.
 func reportFit(ctx context.Context, recovered []integrity.Database, out *ui.Console) error {
-	checked, err := checkFit(ctx, recovered, out.Logger())
+	checked, err := references.CheckFit(ctx, recovered, out.Logger())
 	if err == nil && !out.JSON {
 		plain.Fprintf(out.ResultWriter(), "checked %s between the databases\n", fault.Count(checked, "reference"))
 	}
@@ -67,47 +65,8 @@ func (o *recoverOptions) intoDirectory() error {
 	return durable.MakeDirs(dir)
 }
 
-// warnOfMisfit checks the references between the configured databases, after the Data.fs of one was replaced. It only
-// warns: the others may be recovered next.
 func (o *recoverOptions) warnOfMisfit(ctx context.Context, log *slog.Logger) {
-	if o.File == nil || o.DryRun || !site.IsSamePath(o.DB.Configured.Data, o.output) {
-		return
+	if !o.DryRun {
+		references.WarnOfMisfit(ctx, o.DB, o.output, log)
 	}
-	file, _ := o.File.Read() // it was read a moment ago
-	var databases []integrity.Database
-	for _, s := range file.Storages {
-		if _, err := os.Stat(app.First(s, "data")); err == nil {
-			databases = append(databases, integrity.Database{Name: s.Name, Path: app.First(s, "data")})
-		}
-	}
-	if len(databases) < 2 {
-		return
-	}
-	if _, err := checkFit(ctx, databases, log); err != nil && ctx.Err() == nil {
-		log.Warn("the configured databases may not fit together", "err", err, "next", fault.Next(err))
-	}
-}
-
-// checkFit returns the number of references between some databases, and an error if one leads to a missing object.
-func checkFit(ctx context.Context, databases []integrity.Database, log *slog.Logger) (int64, error) {
-	fit, err := integrity.CrossReferences(ctx, databases)
-	if err != nil {
-		return 0, fault.New(nil, "the references between the databases cannot be checked").Because(err)
-	}
-	for _, name := range fit.Unknown {
-		log.Warn("references to another database were not checked: none of these has its name", "reason",
-			fmt.Sprintf("%.100q", name), "next", "name the databases in the configuration as in zope.conf")
-	}
-	if fit.Unexamined > 0 {
-		log.Warn("the references of some objects were not checked: they are encrypted, past a limit or unreadable",
-			"objects", fit.Unexamined)
-	}
-	if fit.Broken == 0 {
-		return fit.Checked, nil
-	}
-	b := fit.First
-	return fit.Checked, fault.New(fault.Corrupt, "the databases do not fit: %s between them without an object; the "+
-		"first: oid %s of %s refers to oid %s of %s", fault.Count(fit.Broken, "reference"), b.Referrer, b.From, b.OID,
-		b.To).Remedy("recover all of them to the same recovery point, given as a time\n" +
-		"if you did, a commit to several databases lies on both sides of it: choose a time a few seconds earlier")
 }

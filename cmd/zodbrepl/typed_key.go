@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/examination"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
@@ -60,7 +61,7 @@ func tryKey(ctx context.Context, c *app.Common, target site.Address, out *ui.Con
 	if err != nil {
 		return err
 	}
-	if !hasStamp(entries) { // it would accept any key
+	if !examination.HasStamp(entries) { // it would accept any key
 		return fault.New(nil, "%s has no backup on which to try the key", target.Name).
 			Remedy("repeat the command after the first backup has reached that target")
 	}

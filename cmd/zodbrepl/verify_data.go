@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/examination"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/backend"
@@ -39,7 +40,7 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 		return scrub.Result{}, nil
 	}
 	if !isAsked && !o.quick && backend.RequireUnsealed(source) == nil {
-		o.Data = configuredData(&o.Common)
+		o.Data = examination.ConfiguredData(o.DB)
 	}
 	if o.Data == "" {
 		return scrub.Result{}, nil
@@ -49,8 +50,9 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 	isBad := res.Report != nil && res.IsDamaged() || errors.Is(err, continuity.ErrTruncated)
 	// check finds a divergence by itself, and the verification of the repository records its damage.
 	hasResult := err == nil || isBad || errors.Is(err, fault.Diverged) || !alone && fault.IsUnusable(err)
-	if !hasResult && (!isAsked || errors.Is(err, fault.Unreachable) || hasBackups(ctx, source)) {
-		examinationOfData(&o.Common, finding.UnfinishedComparison, finding.Broad).failed(ctx, out.Logger(), err)
+	if !hasResult && (!isAsked || errors.Is(err, fault.Unreachable) || examination.HasBackups(ctx, source)) {
+		comparison := examination.OfData(o.DB, finding.UnfinishedComparison, finding.Broad, o.Data)
+		comparison.Failed(ctx, out.Logger(), err)
 	}
 	if isAsked || err == nil || isRefused || isBad || ctx.Err() != nil {
 		return res, err
@@ -67,7 +69,7 @@ func (o *verifyOptions) verifyData(ctx context.Context, source backend.Source, a
 
 // reportsLostData reports the configured Data.fs as unexamined if it is gone, although this host has had it.
 func (o *verifyOptions) reportsLostData(ctx context.Context, source backend.Source, log *slog.Logger) bool {
-	data := configuredData(&o.Common)
+	data := examination.ConfiguredData(o.DB)
 	if data == "" {
 		return false
 	}
@@ -165,7 +167,7 @@ func (o *verifyOptions) damagedPlaces(ctx context.Context, source backend.Source
 		source = nil
 	}
 	o.damaged.addReported(c.Data, o.Data, c.data)
-	return o.damaged.places(ctx, o.NewProgress(out), cmp.Or(o.Data, configuredData(&o.Common)), source)
+	return o.damaged.places(ctx, o.NewProgress(out), cmp.Or(o.Data, examination.ConfiguredData(o.DB)), source)
 }
 
 // printComparison prints the damage, and if verbose what was compared. r may be nil.

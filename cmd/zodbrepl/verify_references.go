@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"zodbrepl/cmd/zodbrepl/internal/references"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
@@ -36,10 +37,10 @@ func (r *referenceCheck) verify(ctx context.Context, o *verifyOptions, out *ui.C
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.examiner == nil {
-		r.databases = configuredDatabases(ctx, &o.Common)
+		r.databases = references.Databases(ctx, o.DB.Site)
 		r.examiner = crossref.NewExaminer(r.databases)
 	}
-	own, ok := databaseAt(r.databases, o.DB.Configured.Data)
+	own, ok := references.DatabaseAt(r.databases, o.DB.Configured.Data)
 	if !ok {
 		return nil, nil
 	}
@@ -68,7 +69,7 @@ func (r *referenceCheck) verify(ctx context.Context, o *verifyOptions, out *ui.C
 func (r *referenceCheck) concerned(ctx context.Context, own crossref.Database,
 	log *slog.Logger) (all []crossref.Database) {
 	_, hasFinding := crossref.Recorded(ctx, own)
-	if hasFinding || r.isForAll || len(r.databases) <= fewDatabases {
+	if hasFinding || r.isForAll || len(r.databases) <= references.FewDatabases {
 		all = append(all, own)
 	}
 	if own.IsStandby {

@@ -1,0 +1,75 @@
+package references
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+
+	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/filestorage/objects"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/internal/sys/timeout"
+	"zodbrepl/restore/integrity"
+	"zodbrepl/restore/integrity/crossref"
+	"zodbrepl/restore/node"
+)
+
+// FewDatabases is the most databases of which a command for one reads all, just to see whether any refers to it. On a
+// host with many sites, that work would grow with the square of their number.
+const FewDatabases = 8
+
+// Databases returns the databases of the configuration that have a Data.fs.
+func Databases(ctx context.Context, of site.Site) (all []crossref.Database) {
+	configured, _ := of.File() // a command that needs the file has reported the error
+	for _, s := range configured {
+		if s.Data == "" {
+			continue
+		}
+
+		db := crossref.Database{Name: s.Name, Data: site.Absolute(s.Data)}
+		db.IsStandby, db.Err = timeout.Get(ctx, app.Briefly(db.Data), func() (bool, error) {
+			st, _, err := node.ReadState(ctx, site.Absolute(s.Data))
+			return st.Role == node.Standby, err
+		}, nil)
+		if repo := backend.Dir(s.Repository.Local()); repo != "" {
+			db.Repository = repo
+			db.FindWhole = func(ctx context.Context, missing []objects.Problem) error {
+				return integrity.FindWhole(ctx, repo, missing)
+			}
+		}
+		all = append(all, db)
+	}
+	return all
+}
+
+// DatabaseAt returns the database with a Data.fs. It asks the file system only about a path with another spelling than
+// the configured one: a command for all databases calls it for each.
+func DatabaseAt(all []crossref.Database, data string) (_ crossref.Database, ok bool) {
+	absolute := site.Absolute(data)
+	i := slices.IndexFunc(all, func(db crossref.Database) bool { return db.Data == absolute })
+	if i < 0 {
+		i = slices.IndexFunc(all, func(db crossref.Database) bool { return site.IsSamePath(db.Data, data) })
+	}
+	if i < 0 {
+		return crossref.Database{}, false
+	}
+	return all[i], true
+}
+
+// BrokenInto returns the broken references from the other configured databases into a Data.fs. If there is none, it
+// clears their finding, except in a dry run. With an error there may be more.
+func BrokenInto(ctx context.Context, of site.Site, data string, isDryRun bool, log *slog.Logger) (
+	[]crossref.Break, error) {
+	all := Databases(ctx, of)
+	db, ok := DatabaseAt(all, data)
+	if !ok || db.IsStandby {
+		return nil, nil
+	}
+
+	examiner := crossref.NewExaminer(all)
+	if isDryRun {
+		return examiner.Breaks(ctx, db.Name)
+	}
+	return examiner.Recheck(ctx, log, db.Name)
+}
