@@ -155,6 +155,13 @@ func TestExamplesAreCommandLines(t *testing.T) {
 					// It cannot create that repository, and stops before it opens a target.
 					args = append(args, conf, "-o", filepath.Join(dir, "z.yaml"), "-r", filepath.Join(conf, "repo"))
 				}
+				if slices.Contains(args, "--in-place") { // it works only on a configured database
+					dir := t.TempDir()
+					path := filepath.Join(dir, "z.yaml")
+					settings := "storages:\n  main: {data: " + dir + "/Data.fs, repository: " + dir + "/missing}\n"
+					require.NoError(t, os.WriteFile(path, []byte(settings), 0o600))
+					args = append(args, "--config", path)
+				}
 				switch c.Name { // what has no end of its own
 				case "watch":
 					args = append(args, "--once")

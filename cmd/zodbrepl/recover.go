@@ -3,28 +3,16 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"strings"
-	"syscall"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/copysearch"
+	"zodbrepl/cmd/zodbrepl/internal/recovery"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/filestorage"
-	"zodbrepl/filestorage/moment"
-	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/catalog"
-	"zodbrepl/incremental/catalog/branch"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
-	"zodbrepl/internal/text/units"
-	"zodbrepl/restore"
 )
 
 func recoverCommand() *app.Command {
@@ -84,8 +72,7 @@ them does not exist or cannot be read, recover fails, so no server starts
 empty. It also fails if DATA.FS is missing backed-up transactions,
 or if its blob directory is lost. Like --in-place, it appends the empty
 transactions for ZEO clients.`,
-		Example: "zodbrepl recover -r /var/backups/zodb -o /srv/zeo/Data.fs \\\n" +
-			"   --blobs /srv/zeo/blobs --at 2024-03-01T10:30",
+		Example:   "zodbrepl recover --in-place --at '2 hours ago'",
 		Codes:     []int{3, 4, 5, 6, 75},
 		Usual:     "repository output at in-place blobs",
 		Use:       site.Examines | site.Decrypts,
@@ -181,11 +168,14 @@ func runRecover(ctx context.Context, o *recoverOptions, out *ui.Console) (any, e
 		return nil, fault.New(fault.Usage, "recover: standard output is a terminal").
 			Remedy("to write a file, use --output\notherwise redirect standard output")
 	}
+
 	at, err := o.ReadMoment(ctx, o.at, out)
 	if err != nil {
 		return nil, err
 	}
-	r, err := o.recovery(ctx, out)
+
+	job := &recoverJob{o, out}
+	r, err := recovery.New(ctx, job.options())
 	if err != nil {
 		return nil, err
 	}
@@ -195,17 +185,10 @@ func runRecover(ctx context.Context, o *recoverOptions, out *ui.Console) (any, e
 		}
 		o.ExactAt = at.String() // a next step repeats the answer
 	}
-	if toStdout {
-		r.Stdout = out.Stdout
-	}
-	res, err := o.recoverAt(ctx, at, r, out, nil)
+
+	res, err := r.Run(ctx, at)
 	if err != nil {
 		return nil, err
-	}
-	o.warnOfMisfit(ctx, out.Logger())
-	if !dry && !res.Newest && res.Skipped == "" && o.Storage != "" && site.IsSamePath(o.output, o.DB.Configured.Data) {
-		out.Logger().Warn("Data.fs was rolled back: backup refuses it if it is missing backed-up transactions",
-			"next", fault.Stepf("if this is the right state: %s", fault.Run("backup", "--replaced")))
 	}
 	if toStdout && !dry {
 		printRecovery(&plain.Writer{W: out.Stderr}, res)
@@ -214,156 +197,39 @@ func runRecover(ctx context.Context, o *recoverOptions, out *ui.Console) (any, e
 	return res, out.Report(res, func(w io.Writer) { printRecovery(w, res) })
 }
 
-// recoverAt recovers from the copy that has the recovery point. accept may refuse that copy, and may be nil.
-func (o *recoverOptions) recoverAt(ctx context.Context, at moment.Value, r restore.RecoverOptions, out *ui.Console,
-	accept func(context.Context, backend.Source) error) (res restore.RecoverResult, err error) {
+// runRecoveriesIfMissing recovers each database whose Data.fs is missing. For the others no hook runs either: the one
+// before a recovery usually stops the server.
+func runRecoveriesIfMissing(ctx context.Context, r *app.Request) error {
+	if all := r.Options.Shared(); r.IsForSeveral() && (all.Given["output"] || all.Given["blobs"]) {
+		return fault.New(fault.Usage, "recover --if-missing: --output and --blobs are for one database").
+			Remedy("omit them, or select a database with --storage")
+	}
+	for _, j := range r.Jobs {
+		job := &recoverJob{j.Options.(*recoverOptions), r.Console()}
+		job.isPresent, job.unusable = recovery.Examine(ctx, job.options())
+		if job.isPresent || job.unusable != nil {
+			job.Before = ""
+			job.After = ""
+		}
+	}
+	return app.EachWithResult(runRecoverIfMissing)(ctx, r)
+}
+
+func runRecoverIfMissing(ctx context.Context, o *recoverOptions, out *ui.Console) (_ any, err error) {
+	if o.output == "" {
+		return nil, fault.New(fault.Usage, "recover --if-missing: --output or the setting data is required")
+	}
+	if o.unusable != nil {
+		return nil, o.unusable
+	}
+
 	defer o.ReadOnce("")()
-	o.HasOneAttempt = o.stdout || o.unverified || o.SkipMissingBlobs && !o.BlobLink
-	err = copysearch.WithValue(ctx, &o.Common, at, out, func(source backend.Place, at catalog.Moment) (err error) {
-		if o.inPlace && !o.discard && branch.Is(source) {
-			return fault.New(fault.Refused, "%s is not part of the history of %s", at, o.output).
-				Keeping("nothing was changed").
-				Remedy("to read that state, recover it to another file: give -o FILE instead of --in-place\n" +
-					"to put it in place of this Data.fs, with all its later transactions, add --discard")
+	options := (&recoverJob{o, out}).options()
+	res := recovery.Skipped(options)
+	if !o.isPresent {
+		if res, err = recovery.IfMissing(ctx, options); err != nil {
+			return nil, err
 		}
-		if accept != nil {
-			if err := accept(ctx, source); err != nil {
-				return err
-			}
-		}
-		r.Source, r.At = source, at
-		res, err = o.recoverWith(ctx, r, out)
-		return err
-	})
-	return res, err
-}
-
-// recovery returns the options of the recovery, without its source and its moment.
-func (o *recoverOptions) recovery(ctx context.Context, out *ui.Console) (restore.RecoverOptions, error) {
-	blobs, err := o.BlobsIn(o.Blobs, o.watchedBlobs(ctx))
-	if err == nil {
-		err = o.refuseForeignBlobs(blobs.Directory)
 	}
-	return restore.RecoverOptions{Output: o.output, DryRun: o.DryRun, Jobs: o.Jobs, Discard: o.discard,
-		IfMissing: o.ifMissing, Log: out.Logger(), Blobs: restore.BlobOptions{Directory: blobs.Directory,
-			None: blobs.None, Link: blobs.Link, Deep: o.deep, SkipMissing: blobs.SkipMissing},
-		Unverified: o.unverified, InPlace: o.inPlace, KeepsBlobs: o.keepsBlobs(blobs.Directory, out.Logger())}, err
-}
-
-// recoverWith recovers, and shows the progress.
-func (o *recoverOptions) recoverWith(ctx context.Context, r restore.RecoverOptions, out *ui.Console) (
-	restore.RecoverResult, error) {
-	if _, isUnion := r.Source.(*catalog.Union); !o.LimitRate.Given && !isUnion {
-		r.Blobs.Local = site.Parse(r.Source.String()).Local()
-	}
-	var done func()
-	r.Progress, r.Blobs.Progress, done = out.SiteProgress("recover")
-	r.Blobs.OnRecovered = func() { announceComparison(out, r.Output) }
-	res, err := restore.Recover(ctx, r)
-	res.Newest = res.Newest && !branch.Is(r.Source)
-	if done(); err == nil {
-		warnOfRoot(r, res)
-	}
-	return res, err
-}
-
-// isOfPython2 reports whether a Data.fs has that magic. Earlier releases continued such a chain after a conversion.
-func isOfPython2(path string) bool {
-	f, closer, err := filestorage.Open(path)
-	if err != nil {
-		return false
-	}
-	defer closer.Close()
-	magic, _ := f.Magic()
-	return magic == "FS21"
-}
-
-// warnOfRoot warns if what root has recovered belongs to root, as the directory around it does: a ZEO server that runs
-// as another user cannot open it. If the repository belongs to root as well, there is no other user.
-func warnOfRoot(o restore.RecoverOptions, r restore.RecoverResult) {
-	isOfRoot := func(path string) bool {
-		fi, err := os.Stat(path)
-		return err == nil && fi.Sys().(*syscall.Stat_t).Uid == 0
-	}
-	if os.Geteuid() != 0 || r.DryRun || isOfRoot(o.Source.String()) {
-		return
-	}
-	var next []string
-	if isOfRoot(r.Output) {
-		dir := fault.Quote(filepath.Dir(r.Output)) + " "
-		if fi, err := os.Stat(filepath.Dir(r.Output)); err == nil && fi.Mode()&0o002 != 0 { // such as /tmp
-			dir = ""
-		}
-		next = append(next, "chown USER: "+dir+fault.Quote(r.Output)+"*")
-	}
-	if isOfRoot(r.BlobDirectory) {
-		next = append(next, "chown -R USER: "+fault.Quote(r.BlobDirectory))
-	}
-	if len(next) > 0 {
-		o.Log.Warn("the recovered files belong to root: a ZEO server of another user cannot open them", "next",
-			strings.Join(next, " && "))
-	}
-}
-
-func printRecovery(w io.Writer, r restore.RecoverResult) {
-	verb := "recovered"
-	switch {
-	case r.Skipped == restore.SkippedExists:
-		plain.Fprintf(w, "nothing to recover: %s exists\n", r.Output)
-		return
-	case r.Skipped == restore.SkippedNew:
-		plain.Fprintf(w, "nothing to recover: the repository %s is new and empty\n", r.Repository)
-		return
-	case r.DryRun:
-		verb = "would recover"
-	case r.Output == "" && r.BlobDirectory != "":
-		verb = "restored the blobs of"
-	}
-	moment := r.At.String()
-	switch {
-	case r.At.TID == 0:
-	case r.LastTID != 0 && !r.IsLastRead: // a time stands for a tid that no transaction may have
-		moment = catalog.MomentAt(r.LastTID).String()
-	default:
-		moment = "all transactions up to " + fault.Time(r.At.Time)
-	}
-	plain.Fprintf(w, "%s %s from chain %s, %s\n", verb, moment, r.Chain, fault.Count(len(r.Increments), "increment"))
-	if r.LastTID != 0 && (r.At.TID == 0 || r.IsLastRead) {
-		plain.Fprintf(w, "last transaction: %s (%s)\n", r.LastTID, ui.TimeText(r.LastTime))
-	}
-	if r.Newest && r.At.TID != 0 {
-		fmt.Fprintln(w, "this is the newest recovery point: nothing later is backed up")
-	}
-	transactions := fault.Count(r.Transactions, "transaction")
-	switch {
-	case r.DryRun:
-		plain.Fprintf(w, "at most %s, %s\n", units.Bytes(r.Size), transactions)
-	case r.Appended > 0:
-		plain.Fprintf(w, "%d bytes, %s; %s were appended to an earlier recovery\n", r.Size, transactions,
-			units.Bytes(r.Appended))
-	default:
-		plain.Fprintf(w, "%d bytes, %s\n", r.Size, transactions)
-	}
-	if !r.DryRun && isOfPython2(r.Output) {
-		plain.Fprintf(w, "note: the file begins with FS21, which ZODB 6 refuses; if the database had been converted "+
-			"to Python 3 by then: printf FS30 | dd of=%s conv=notrunc\n", fault.Quote(r.Output))
-	}
-	if r.BlobBytes > 0 {
-		plain.Fprintf(w, "%s, %s\n", fault.Count(r.Blobs, "blob"), units.Bytes(r.BlobBytes))
-	}
-	if r.UnreadBlobs > 0 {
-		plain.Fprintf(w, "%s already had %s that no backup can verify\n", r.BlobDirectory,
-			fault.Count(r.UnreadBlobs, "blob"))
-	}
-	if r.LackingBlobs > 0 {
-		plain.Fprintf(w, "missing from the repository: %s\n", fault.Count(r.LackingBlobs, "blob"))
-	}
-	printReplacedBlobs(w, r)
-}
-
-func printReplacedBlobs(w io.Writer, r restore.RecoverResult) {
-	if r.ReplacedBlobs > 0 {
-		plain.Fprintf(w, "moved to %s.replaced: %s that Data.fs no longer refers to\n", r.BlobDirectory,
-			fault.Count(r.ReplacedBlobs, "blob"))
-	}
+	return res, out.Report(res, func(w io.Writer) { printRecovery(w, res) })
 }

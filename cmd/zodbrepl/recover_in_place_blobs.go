@@ -12,11 +12,11 @@ func (p *inPlace) compareBlobs(ctx context.Context) error {
 	if p.uncompared == nil {
 		return nil
 	}
-	r, err := p.recovery(ctx, p.out)
+	r, err := p.newRecovery(ctx)
 	if err == nil {
-		announceComparison(p.out, p.output)
+		p.job().announceComparison(p.output)
 		r.Output, r.InPlace, r.Blobs.Deep = "", false, true
-		_, err = p.recoverAt(ctx, *p.uncompared, r, p.out, nil)
+		_, err = r.Restore(ctx, *p.uncompared)
 	}
 	if err == nil {
 		return nil

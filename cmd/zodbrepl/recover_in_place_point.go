@@ -81,13 +81,19 @@ func (p *inPlace) refuseEmptyLatest(ctx context.Context) error {
 
 // locateInBackups refuses to give this host the Data.fs of another master.
 func (p *inPlace) locateInBackups(ctx context.Context) (restore.RecoverResult, error) {
-	r, err := p.recovery(ctx, p.out)
+	r, err := p.newRecovery(ctx)
 	if err != nil {
 		return restore.RecoverResult{}, err
 	}
 	r.DryRun = true
+	r.Accept = func(ctx context.Context, source backend.Source, at catalog.Moment) error {
+		if err := p.refuseBranch(ctx, source, at); err != nil {
+			return err
+		}
+		return p.refuseOtherMaster(ctx, source)
+	}
 
-	res, err := p.recoverAt(ctx, *p.point, r, p.out, p.refuseOtherMaster)
+	res, err := r.Restore(ctx, *p.point)
 	if res.LastTID != 0 && errors.Is(err, fault.Corrupt) && !p.DryRun { // the recovery reports it
 		err = nil
 	}
@@ -187,7 +193,7 @@ func (p *inPlace) replaceLostRepository(ctx context.Context) error {
 		return nil
 	}
 
-	copies, err := p.openCopies(ctx, p.out.Logger())
+	copies, err := p.job().options().OpenCopies(ctx)
 	if err != nil {
 		return err
 	}

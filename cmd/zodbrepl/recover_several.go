@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"log/slog"
 	"path/filepath"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
@@ -63,10 +62,4 @@ func (o *recoverOptions) intoDirectory() error {
 		return nil
 	}
 	return durable.MakeDirs(dir)
-}
-
-func (o *recoverOptions) warnOfMisfit(ctx context.Context, log *slog.Logger) {
-	if !o.DryRun {
-		references.WarnOfMisfit(ctx, o.DB, o.output, log)
-	}
 }

@@ -13,6 +13,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/journald"
+	"zodbrepl/cmd/zodbrepl/internal/recovery"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
@@ -272,7 +273,7 @@ func (r *repozo) makeData(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	warnOfRoot(o, res)
+	recovery.WarnOfRoot(o, res)
 	for _, s := range res.Increments {
 		r.tell("read increment %s", s)
 	}

@@ -1,11 +1,10 @@
-package main
+package recovery
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"io/fs"
-	"log/slog"
 	"os"
 	"slices"
 
@@ -21,14 +20,14 @@ import (
 
 // keepsBlobs returns restore.RecoverOptions.KeepsBlobs for a blob directory. In doubt the blobs stay: that costs only
 // space, whereas a running server fails without them.
-func (o *recoverOptions) keepsBlobs(dir string, log *slog.Logger) func(context.Context, backend.Source) bool {
+func (o Options) keepsBlobs(dir string) func(context.Context, backend.Source) bool {
 	return func(ctx context.Context, source backend.Source) bool {
 		const kept = "the blobs that the output no longer uses were not moved away: another Data.fs may need them"
 		other, err := o.otherUserOf(ctx, dir, source)
 		if err != nil {
-			log.Warn(kept, "directory", dir, "err", err)
+			o.Log.Warn(kept, "directory", dir, "err", err)
 		} else if other != "" {
-			log.Warn(kept, "directory", dir, "data", other, "next", "if that Data.fs uses this directory, recover "+
+			o.Log.Warn(kept, "directory", dir, "data", other, "next", "if that Data.fs uses this directory, recover "+
 				"again with an empty one as --blobs: a pack of either would remove blobs of the other")
 		}
 		return err != nil || other != ""
@@ -37,11 +36,11 @@ func (o *recoverOptions) keepsBlobs(dir string, log *slog.Logger) func(context.C
 
 // otherUserOf returns a Data.fs on this host, other than the output, that may use a blob directory; "": there is none.
 // One whose directory is not known counts, unless dir is known to be that of the output.
-func (o *recoverOptions) otherUserOf(ctx context.Context, dir string, source backend.Source) (string, error) {
-	configured, _ := o.AnyFile().Databases()
+func (o Options) otherUserOf(ctx context.Context, dir string, source backend.Source) (string, error) {
 	backedUp := o.DB
-	backedUp.Data, backedUp.Blobs = "", ""
-	known := append(slices.Clone(configured), backedUp.Known(app.AdviceLimit).Settings)
+	backedUp.Data = ""
+	backedUp.Blobs = ""
+	known := append(slices.Clone(o.configured()), backedUp.Known(app.AdviceLimit).Settings)
 	paths, unread := dataPaths(ctx, source)
 	for _, s := range known {
 		if s.Blobs != "" {
@@ -52,9 +51,9 @@ func (o *recoverOptions) otherUserOf(ctx context.Context, dir string, source bac
 		return slices.ContainsFunc(dirs, func(d string) bool { return site.IsSamePath(d, dir) })
 	}
 	return timeout.Get(ctx, timeout.Limit{Where: timeout.Path(dir), After: app.ShortPatience}, func() (string, error) {
-		isOwn := uses(blobDirectoriesOf(ctx, o.output, known))
+		isOwn := uses(blobDirectoriesOf(ctx, o.Output, known))
 		for _, data := range paths {
-			if _, err := os.Stat(data); errors.Is(err, fs.ErrNotExist) || site.IsSamePath(data, o.output) {
+			if _, err := os.Stat(data); errors.Is(err, fs.ErrNotExist) || site.IsSamePath(data, o.Output) {
 				continue
 			}
 			if dirs := blobDirectoriesOf(ctx, data, known); uses(dirs) || len(dirs) == 0 && !isOwn {
