@@ -14,7 +14,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/hints"
-	"zodbrepl/incremental/internal/layout"
 )
 
 // logged makes a backup and returns its warnings.
@@ -29,10 +28,10 @@ func (w *blobWorld) logged(change ...func(*BackupOptions)) string {
 // reboot makes the last look one of an earlier boot.
 func (w *blobWorld) reboot() {
 	w.t.Helper()
-	h := hints.Read(w.t.Context(), w.repo, layout.OwnHint)
+	h := hints.ReadOwn(w.t.Context(), w.repo)
 	require.NotEmpty(w.t, h.Look.Boot)
 	h.Look.Boot = "before"
-	require.NoError(w.t, hints.Write(w.t.Context(), w.repo, layout.OwnHint, h))
+	require.NoError(w.t, h.Write(w.t.Context(), w.repo))
 }
 
 func (w *blobWorld) lacking() int64 { return hints.LastBlobLook(w.t.Context(), w.repo).Lacking }

@@ -11,7 +11,6 @@ import (
 	"zodbrepl/incremental/codec"
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/retention"
 	"zodbrepl/internal/fault"
@@ -171,7 +170,7 @@ func (r *run) beginDue(ctx context.Context, last history.Record, with codec.Code
 	tried := r.dir.Recalled
 	tried.Chain = r.dir.Hint.Chain
 	r.dir.Announce()
-	if err := hints.Write(ctx, r.Repository, layout.OwnHint, tried); err != nil {
+	if err := tried.Write(ctx, r.Repository); err != nil {
 		return err
 	}
 	return r.mustHaveRoom(with)

@@ -12,7 +12,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -68,10 +67,10 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 	// A copy that is gone for good must not cost each run its timeout.
 	others := r.openCopies(r.OtherCopies)
 	asked := fmt.Sprint(at.head.Epoch, r.now.UTC().Truncate(24*time.Hour).Unix(), r.targets(), others)
-	if hints.FailedSearch(*hint) == asked && !isWaiting && !r.Deep {
+	if hint.FailedSearch == asked && !isWaiting && !r.Deep {
 		return nil
 	}
-	hints.ClearFailedSearch(hint)
+	hint.FailedSearch = ""
 	got := r.askForApplied(ctx, r.targets(), zero, answers{})
 	ofTargets := got
 	if got = r.askForApplied(ctx, others, zero, got); got.best != nil && got.best.isWhole {
@@ -94,7 +93,7 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 	case got.expired != nil || got.isFinal() && len(r.targets()) > 0:
 		r.endApplied()
 	default:
-		hints.SetFailedSearch(hint, asked)
+		hint.FailedSearch = asked
 	}
 	return nil
 }
@@ -103,7 +102,7 @@ func (r *run) findApplied(ctx context.Context, at *tip) *applied {
 func (r *run) endApplied() {
 	r.dir.Hint.UncomparedEpoch = 0
 	r.isComparisonOwed = false
-	hints.ClearFailedSearch(&r.dir.Hint)
+	r.dir.Hint.FailedSearch = ""
 }
 
 // recordWaiting retains the chain while a target is down. The shipment reports the outage.

@@ -10,7 +10,6 @@ import (
 	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/copies/auditstate"
 	"zodbrepl/incremental/finding"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
@@ -97,7 +96,7 @@ func (r *run) healingToTry(ctx context.Context, seen observation) string {
 		return ""
 	}
 	last := healings[len(healings)-1]
-	if id := fmt.Sprint(last.At.Unix(), "/", last.Files); id != hints.TriedHealing(r.dir.Hint) {
+	if id := fmt.Sprint(last.At.Unix(), "/", last.Files); id != r.dir.Hint.TriedHealing {
 		return id
 	}
 	return ""
@@ -110,7 +109,7 @@ func (r *run) compareEarlier(ctx context.Context, seen observation, c *compariso
 		return nil
 	}
 	if healing != "" {
-		hints.SetTriedHealing(&r.dir.Hint, healing)
+		r.dir.Hint.TriedHealing = healing
 	}
 	known, _ := r.uncompared(finding.Broad)
 	earlier, err := history.ParseName(path.Base(known.Subject))

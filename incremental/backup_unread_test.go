@@ -40,7 +40,7 @@ func TestAFileThatCannotBeReadDoesNotCountAsEmpty(t *testing.T) {
 		r, err := newRun(t.Context(), BackupOptions{Data: w.data, Repository: w.repo})
 		require.NoError(t, err)
 		t.Cleanup(func() { r.dir.Close() })
-		r.dir.Hint = hints.Hint{}
+		r.dir.Hint = hints.Own{}
 		return r, &tip{last: &incs[1], head: incs[1].Entry.Ref()}
 	}
 	t.Run("the .dat, which has the hashes of repozo", func(t *testing.T) {

@@ -167,9 +167,9 @@ func TestADirectoryThatSeemsUnchangedIsListedOnceADay(t *testing.T) {
 		return slices.Contains(opened(t, w.repo, func() { require.Equal(t, "none", w.backup().Action) }), "/")
 	}
 	require.False(t, lists())
-	h := hints.Read(t.Context(), w.repo, layout.OwnHint)
+	h := hints.ReadOwn(t.Context(), w.repo)
 	h.Tidy.Listed = h.Tidy.Listed.Add(-dirstate.ListAgain)
-	require.NoError(t, hints.Write(t.Context(), w.repo, layout.OwnHint, h))
+	require.NoError(t, h.Write(t.Context(), w.repo))
 	require.True(t, lists())
 	require.False(t, lists())
 }

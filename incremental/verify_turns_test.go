@@ -77,10 +77,10 @@ func TestALimitedVerificationReadsEverythingInTurns(t *testing.T) {
 	require.Equal(t, stamps[2:], read[:4])
 	_, err := verify.Repository(t.Context(), w.repo, limited)
 	require.NoError(t, err)
-	h := hints.Read(t.Context(), w.repo, layout.VerifiedHint)
+	h := hints.ReadVerification(t.Context(), w.repo)
 	require.Equal(t, incs[1].File, h.Verified.Next)
 	h.Verified.Next = "2000-01-01-00-00-00.fsz"
-	require.NoError(t, hints.Write(t.Context(), w.repo, layout.VerifiedHint, h))
+	require.NoError(t, h.Write(t.Context(), w.repo))
 	read, _, _, _ = verifyTurns(t, w.repo)
 	require.Len(t, read, 7)
 	require.NoError(t, os.RemoveAll(w.repo.Path(layout.HintsDir)))

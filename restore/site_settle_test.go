@@ -2,6 +2,7 @@ package restore_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"os"
 	"slices"
@@ -249,9 +250,15 @@ func (s *site) shipPatiently(from, to *siteHost, change ...func(*transport.ShipO
 		require.Contains(s.t, fault.Next(err), "after 10 minutes")
 		for _, name := range restoretest.FileNames(s.t, from.repo.Path("hints")) {
 			if strings.HasPrefix(name, "taken-") {
-				note := hints.Read(context.Background(), from.repo, name)
+				path := from.repo.Path("hints/" + name)
+				content, err := os.ReadFile(path)
+				require.NoError(s.t, err)
+				var note hints.TakenName
+				require.NoError(s.t, json.Unmarshal(content, &note))
 				note.Seen = note.Seen.Add(-10 * time.Minute)
-				require.NoError(s.t, hints.Write(context.Background(), from.repo, name, note))
+				content, err = json.Marshal(note)
+				require.NoError(s.t, err)
+				require.NoError(s.t, os.WriteFile(path, content, 0o600))
 			}
 		}
 		_, err = s.ship(from, to, 0, change...)

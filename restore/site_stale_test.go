@@ -79,8 +79,10 @@ func TestCheckAdvisesNoRecoveryForWhatALiveBackupDeliveredInAnEarlierEpoch(t *te
 		_, err := s.promote(b)
 		require.NoError(t, err)
 		s.commit(a)
-		require.NoError(t, hints.RecordDelivered(t.Context(), b.repo, entry,
-			map[string]filestorage.TID{target.String(): a.g.LastTID()}))
+		live := hints.ReadLive(t.Context(), b.repo)
+		live.After = entry
+		live.Delivered = map[string]filestorage.TID{target.String(): a.g.LastTID()}
+		require.NoError(t, live.Write(t.Context(), b.repo))
 
 		own := monitor.Place{Source: b.repo, Local: string(b.repo)}
 		status, err := monitor.ReadStatus(t.Context(), monitor.StatusOptions{Data: b.data, Source: own.Source,

@@ -29,7 +29,7 @@ func (o ContinueOptions) chooseWay(ctx context.Context) (ContinueOptions, error)
 	}
 
 	log := repository.ReadLog(o.Repository)
-	own := log.Sight(ctx, history.Line{}, hints.Own(ctx, o.Repository).Log)
+	own := log.Sight(ctx, history.Line{}, hints.ReadOwn(ctx, o.Repository).Log)
 	self, err := o.node(ctx, log, own)
 	if err != nil || own.Err != nil { // the backup reports it
 		return o, ctx.Err()

@@ -158,7 +158,7 @@ func (a Ahead) Continue(ctx context.Context, o ContinueOptions) (aside string, e
 		return aside, err
 	}
 
-	published := hints.Own(ctx, o.Repository).Log.Head
+	published := hints.ReadOwn(ctx, o.Repository).Log.Head
 	own := repository.ReadLog(o.Repository).Sight(ctx, history.Line{}, history.Hint{})
 	if err := o.extendLog(ctx, own, from); err != nil {
 		return "", err

@@ -38,21 +38,18 @@ func (s *shipment) noteWentBack(ctx context.Context, head history.Ref) {
 	}
 
 	isKnown, err := of.Exchange(ctx, left, head)
-	rememberEnd := func() {
-		remember(ctx, s.Repository, s.Log, hints.TargetPrefix+hashOf(TargetName(s.where)), s.hint)
-	}
 	switch {
 	case !isKnown && !s.isUnseenDisk(ctx, head):
 		s.audit.noteLostEnd(ctx, head, left)
 	case err != nil:
 	case isKnown:
 		s.Log.Info("a disk that was away is back", "target", s.where, "entry", head.Name)
-		rememberEnd()
+		remember(ctx, s.Repository, s.Log, s.hint)
 		err = of.Returned(ctx, head)
 	default:
 		s.Log.Info("the target is a disk that this host has not seen", "target", s.where, "entry", head.Name)
 		err = of.MeetDisk(ctx)
-		rememberEnd()
+		remember(ctx, s.Repository, s.Log, s.hint)
 	}
 	if err != nil && ctx.Err() == nil {
 		s.Log.Warn("cannot record for the audit that the target may be another disk", "target", s.where, "err", err)
@@ -65,14 +62,14 @@ func (s *shipment) isUnseenDisk(ctx context.Context, head history.Ref) bool {
 	if head == (history.Ref{}) {
 		return false
 	}
-	return tookOverSince(ctx, s, head.Epoch) || s.audit.mount(ctx).Replaces(hints.Mount(s.hint))
+	return tookOverSince(ctx, s, head.Epoch) || s.audit.mount(ctx).Replaces(s.hint.Disk.Mount)
 }
 
 // doubtOldRecords is for a target with a log. If another master has shipped there since this host did, the disk or the
 // bucket may have been replaced meanwhile. Then the chains that this host has recorded prove no loss.
 func (s *shipment) doubtOldRecords(ctx context.Context) {
 	epoch := s.newestEpoch().Head.Epoch
-	if s.sent == (history.Ref{}) || hints.AreReachesOf(s.hint, epoch) || !tookOverSince(ctx, s, s.sent.Epoch) {
+	if s.sent == (history.Ref{}) || s.hint.ReachesChecked == epoch || !tookOverSince(ctx, s, s.sent.Epoch) {
 		return
 	}
 	forgetStandbyWarnings(&s.hint)
@@ -82,7 +79,7 @@ func (s *shipment) doubtOldRecords(ctx context.Context) {
 		err = s.audit.records().DoubtReaches(ctx)
 	}
 	if err == nil {
-		hints.SetReachesOf(&s.hint, epoch)
+		s.hint.ReachesChecked = epoch
 	} else if ctx.Err() == nil {
 		s.Log.Warn("cannot record for the audit that the target has been replaced", "target", s.where, "err", err)
 	}
@@ -90,13 +87,13 @@ func (s *shipment) doubtOldRecords(ctx context.Context) {
 
 // wasReplaced reports whether the target is known not to be the one whose log had reached sent: it has stored the
 // first entry of that epoch at another time, or is another file system. A clone may have the same times.
-func (a *auditNotes) wasReplaced(ctx context.Context, hint hints.Hint, sent history.Ref) bool {
-	if recorded := hints.EpochStored(hint, sent.Epoch); !recorded.IsZero() {
-		if now := a.epochStored(ctx, sent); !now.IsZero() && !now.Equal(recorded) {
+func (a *auditNotes) wasReplaced(ctx context.Context, hint hints.Target, sent history.Ref) bool {
+	if recorded := hint.EpochStored; recorded.Epoch == sent.Epoch && !recorded.At.IsZero() {
+		if now := a.epochStored(ctx, sent); !now.IsZero() && !now.Equal(recorded.At) {
 			return true
 		}
 	}
-	return a.mount(ctx).Replaces(hints.Mount(hint))
+	return a.mount(ctx).Replaces(hint.Disk.Mount)
 }
 
 // epochStored returns when the target stored the first entry of an entry's epoch, or zero if it does not tell. No
@@ -115,8 +112,8 @@ func tookOverSince(ctx context.Context, s *shipment, epoch int) bool {
 
 // checkMount refuses a target whose mount is missing. It must precede each record of what the path shows. It costs no
 // request unless the log of the target ends before sent, or cannot tell the target from the directory below it.
-func (a *auditNotes) checkMount(ctx context.Context, hint hints.Hint, sent history.Ref) error {
-	if a.isMountChecked || hint.Log.Head.Compare(sent.Name) >= 0 && !hints.MayHaveTwin(hint) {
+func (a *auditNotes) checkMount(ctx context.Context, hint hints.Target, sent history.Ref) error {
+	if a.isMountChecked || hint.Log.Head.Compare(sent.Name) >= 0 && !hint.MayHaveTwin {
 		return nil
 	}
 	a.isMountChecked = true
@@ -125,14 +122,14 @@ func (a *auditNotes) checkMount(ctx context.Context, hint hints.Hint, sent histo
 
 // noteIdentity records what tells a target that has all entries from another one at its address. It asks another host
 // only if the target has a new chain, has no such record, or its mount was in doubt.
-func (a *auditNotes) noteIdentity(ctx context.Context, hint *hints.Hint, hasNewChain bool) {
+func (a *auditNotes) noteIdentity(ctx context.Context, hint *hints.Target, hasNewChain bool) {
 	isLocal := repository.DirectoryOf(a.route.target) != ""
-	isDue := isLocal || hasNewChain || !hints.HasMount(*hint) || a.isMountChecked
+	isDue := isLocal || hasNewChain || !hint.Disk.WasAsked || a.isMountChecked
 	if isDue && !a.route.storesObjects() {
-		hints.SetMount(hint, a.mount(ctx))
+		hint.NoteMount(a.mount(ctx))
 		_ = a.records().NoteMounted(ctx, a.mount(ctx)) // else the next shipment does
 	}
-	if head := hint.Log.Head; hasNewChain || a.hasGoneBack || !hints.HasEpochStored(*hint, head.Epoch) {
-		hints.SetEpochStored(hint, head.Epoch, a.epochStored(ctx, head))
+	if head := hint.Log.Head; hasNewChain || a.hasGoneBack || hint.EpochStored.Epoch != head.Epoch {
+		hint.EpochStored = hints.EpochStored{Epoch: head.Epoch, At: a.epochStored(ctx, head).UTC()}
 	}
 }

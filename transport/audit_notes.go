@@ -82,7 +82,7 @@ func (a *auditNotes) noteUsed(ctx context.Context, writer history.Epoch) {
 // audit ends that, unless isAnew says that a person knows of it. A crash leaves:
 //
 //	"target emptied"   the record of the loss, and no log there
-func (a *auditNotes) noteEmptied(ctx context.Context, hint *hints.Hint, writer history.Epoch,
+func (a *auditNotes) noteEmptied(ctx context.Context, hint *hints.Target, writer history.Epoch,
 	isAnew bool) (err error) {
 	if a.isEmptyNoted {
 		return nil
@@ -96,7 +96,7 @@ func (a *auditNotes) noteEmptied(ctx context.Context, hint *hints.Hint, writer h
 	}
 	of := a.records()
 	_ = of.NoteMounted(ctx, a.mount(ctx)) // the record of the loss reports a failure
-	now, earlier := a.mount(ctx), hints.Mount(*hint)
+	now, earlier := a.mount(ctx), hint.Disk.Mount
 	emptied := auditstate.EmptiedOn(now, earlier)
 	emptied.MayBeUnmounted = !a.route.storesObjects() && !now.Shows(earlier)
 	if isAnew {
@@ -119,7 +119,7 @@ func (a *auditNotes) noteEmptied(ctx context.Context, hint *hints.Hint, writer h
 		}
 	}
 	crashpoint.At(ctx, "target emptied")
-	hints.SetMount(hint, a.mount(ctx))
+	hint.NoteMount(a.mount(ctx))
 	if err != nil {
 		a.route.logger.Warn("cannot record that a target is begun anew", "target", a.route.where, "err", err)
 	}

@@ -31,7 +31,7 @@ func (o ContinueOptions) continueReturned(ctx context.Context) error {
 	if first == (history.Name{}) {
 		return nil
 	}
-	hint := hints.Own(ctx, o.Repository).Log
+	hint := hints.ReadOwn(ctx, o.Repository).Log
 	if hint.Head.Compare(first) >= 0 {
 		return nil
 	}

@@ -26,7 +26,7 @@ type damageReporter struct {
 
 // knownDamage returns the damage that a command has found in the target. No shipment repairs it: a
 // file is sent only once.
-func (d *damageReporter) knownDamage(ctx context.Context, hint *hints.Hint) error {
+func (d *damageReporter) knownDamage(ctx context.Context, hint *hints.Target) error {
 	record := finding.Open(ctx, "", d.route.target)
 	if f, ok := record.Get(finding.DamagedRepository); ok && errors.Is(f.Err(), fault.PutOff) {
 		return nil // check warns of it
@@ -48,7 +48,7 @@ func (d *damageReporter) knownDamage(ctx context.Context, hint *hints.Hint) erro
 // another host. Like a name, that must arrive before the full backup that lets a chain expire. The target is asked
 // only after a change, or if the hint is lost. A failure does not hold back the increments. newest is the last entry
 // of the repository.
-func (d *damageReporter) forward(ctx context.Context, hint *hints.Hint, newest history.Name, state targetState) {
+func (d *damageReporter) forward(ctx context.Context, hint *hints.Target, newest history.Name, state targetState) {
 	if d.isForwarded {
 		return
 	}
@@ -63,24 +63,27 @@ func (d *damageReporter) forward(ctx context.Context, hint *hints.Hint, newest h
 	elsewhere := damagereport.ElsewhereOf(ctx, found, d.route.target, head.Epoch)
 	version := elsewhere.Version(found)
 	isKnown := state.isKnown || summary == "" && state.wasFresh
-	isCurrent := isKnown && hints.ForwardedVersion(*hint) == version
+	isCurrent := isKnown && hint.ForwardedVersion == version
 	switch {
 	case unread != nil && summary != finding.DamagedObjects:
 		err = unread
-	case !isCurrent || hints.ForwardedDamage(*hint) != summary:
+	case !isCurrent || hint.ForwardedDamage != summary:
 		master := finding.Master{Epoch: head.Epoch, Data: head.Entry.Path}
 		err = damagereport.Forward(ctx, d.route.target, master, found)
 	}
 	if err == nil {
-		hints.SetForwardedDamage(hint, summary)
+		hint.ForwardedDamage = summary
 	}
-	copies := hints.CopyDamage{IsDamaged: elsewhere.IsDamaged(), Epoch: head.Epoch}
-	if err == nil && (!isCurrent || !hints.IsCopyDamageForwarded(*hint, copies)) {
+	copyDamage := 0
+	if elsewhere.IsDamaged() {
+		copyDamage = head.Epoch
+	}
+	if err == nil && (!isCurrent || hint.ForwardedCopyDamage != copyDamage) {
 		err = elsewhere.Forward(ctx, d.route.target)
 	}
 	if err == nil {
-		hints.SetCopyDamageForwarded(hint, copies)
-		hints.SetForwardedVersion(hint, version)
+		hint.ForwardedCopyDamage = copyDamage
+		hint.ForwardedVersion = version
 	}
 	hint.WarnOf(d.route.logger, "forwarding damage", err, "cannot record in the target whether the database is "+
 		"damaged: a prune on another host may remove the last good copy", "target", d.route.where)
@@ -94,7 +97,7 @@ func (d *damageReporter) dropEcho(ctx context.Context, head history.Record,
 	if !slices.ContainsFunc(found, isEcho) {
 		return found
 	}
-	own := hints.Own(ctx, d.route.repo)
+	own := hints.ReadOwn(ctx, d.route.repo)
 	if own.Log.Head != head.Ref() || history.Printable(own.Host) != head.Host ||
 		(damagereport.Elsewhere{}).Forward(ctx, d.route.repo) != nil {
 		return found
@@ -104,7 +107,7 @@ func (d *damageReporter) dropEcho(ctx context.Context, head history.Record,
 
 // collect records in the repository what the target knows of damage, for a prune that does not connect to it.
 // That takes several listings, so a shipment after a backup of a sound site does it only now and then.
-func (d *damageReporter) collect(ctx context.Context, hint *hints.Hint, newest history.Name, state targetState) {
+func (d *damageReporter) collect(ctx context.Context, hint *hints.Target, newest history.Name, state targetState) {
 	isDue := d.findings || time.Since(hint.Undamaged).Abs() >= seenEvery
 	if d.route.storesObjects() {
 		isDue = !state.isQuiet || hint.Undamaged.IsZero()
@@ -124,7 +127,7 @@ func (d *damageReporter) collect(ctx context.Context, hint *hints.Hint, newest h
 	}
 	hint.WarnOf(d.route.logger, "collecting damage", err,
 		"cannot record for prune whether the target is known to be damaged", "target", d.route.where)
-	if !isDamaged && err == nil && hints.ForwardedDamage(*hint) != "" { // it may have come from this target
+	if !isDamaged && err == nil && hint.ForwardedDamage != "" { // it may have come from this target
 		d.isForwarded = false
 		d.forward(ctx, hint, newest, state)
 	}
@@ -137,7 +140,7 @@ func (d *damageReporter) collect(ctx context.Context, hint *hints.Hint, newest h
 
 // passUp moves the findings of former masters from the target to the repository. The target first gets them back as
 // findings of this epoch, which a later shipment can clear.
-func (d *damageReporter) passUp(ctx context.Context, hint *hints.Hint, newest history.Name, state targetState,
+func (d *damageReporter) passUp(ctx context.Context, hint *hints.Target, newest history.Name, state targetState,
 	former []finding.Finding) error {
 	head, err := d.own.Read(ctx, newest)
 	if err != nil {
@@ -148,9 +151,9 @@ func (d *damageReporter) passUp(ctx context.Context, hint *hints.Hint, newest hi
 	}
 
 	d.isForwarded = false
-	hints.SetForwardedDamage(hint, "")
+	hint.ForwardedDamage = ""
 	d.forward(ctx, hint, newest, state)
-	if hints.ForwardedDamage(*hint) == "" { // forward has logged the failure
+	if hint.ForwardedDamage == "" { // forward has logged the failure
 		return nil
 	}
 	return damagereport.Drop(ctx, d.route.target, former)

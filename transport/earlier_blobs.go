@@ -20,7 +20,7 @@ import (
 // sendEarlierBlobs sends the blobs that the repository got only after their chain had ended, as far as the target has
 // that chain. It reads all lists, so it runs only at the first contact and when the repository's mark has changed. The
 // target gets the mark last, for its own shipments. A run that dies has not recorded the mark, and is repeated.
-func (bs *blobSender) sendEarlierBlobs(ctx context.Context, hint *hints.Hint, targetLog *history.Log,
+func (bs *blobSender) sendEarlierBlobs(ctx context.Context, hint *hints.Target, targetLog *history.Log,
 	state targetState) error {
 	mark, err := repository.EarlierBlobsMark(ctx, bs.route.repo)
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/hints"
 )
 
 const proofLasts = 24 * time.Hour
@@ -17,7 +16,7 @@ func (s *shipment) renewProof(ctx context.Context) error {
 	if !s.route().storesObjects() || backend.AbilitiesOf(s.target).Has(backend.IsArchive) {
 		return nil
 	}
-	last := hints.ExclusiveProvenAt(s.hint)
+	last := s.hint.ExclusiveProvenAt
 	if time.Since(last).Abs() < proofLasts {
 		return nil
 	}
@@ -32,6 +31,6 @@ func (s *shipment) renewProof(ctx context.Context) error {
 			return nil
 		}
 	}
-	hints.SetExclusiveProvenAt(&s.hint, time.Now())
+	s.hint.ExclusiveProvenAt = time.Now().UTC().Truncate(time.Second)
 	return nil
 }

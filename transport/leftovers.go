@@ -29,7 +29,7 @@ type sweeper struct {
 // was sent, and those of others that were last written long ago. It lists the target, so it runs only at the first
 // contact, after a full, and after a run that died, and not if the target was empty. Its failure is logged; the next
 // run sweeps again.
-func (w sweeper) sweep(ctx context.Context, hint *hints.Hint) {
+func (w sweeper) sweep(ctx context.Context, hint *hints.Target) {
 	if w.route.storesObjects() { // it has no temporary files
 		hint.Unswept = false
 		return
@@ -43,14 +43,14 @@ func (w sweeper) sweep(ctx context.Context, hint *hints.Hint) {
 			err = w.removeDead(ctx, dir, entries)
 		}
 		if err != nil {
-			isNew := hints.Warnings(hint).IsNew("sweep", fault.IdentityOf(err))
+			isNew := hint.Warnings.IsNew("sweep", fault.IdentityOf(err))
 			w.route.logger.Log(ctx, warnIf(isNew), "temporary files on the target could not be removed: give this "+
 				"account permission to remove them, or remove them yourself", "target", w.route.where, "err", err)
 			hint.Unswept = true
 			return
 		}
 	}
-	hints.Warnings(hint).IsNew("sweep", fault.Identity{})
+	hint.Warnings.IsNew("sweep", fault.Identity{})
 	hint.Unswept = false
 }
 

@@ -32,8 +32,7 @@ const (
 type locks struct {
 	route  route
 	bucket *s3.Bucket
-	name   string // of the hint
-	stored hints.Hint
+	stored hints.Locking
 	hints.Locks
 	hidden hints.HiddenFiles
 }
@@ -49,7 +48,7 @@ type lockedRun struct {
 }
 
 // openLocks returns nil unless the storage under the target has lock=. It refuses a view of the past.
-func openLocks(ctx context.Context, r route, storage backend.Place, id string) (*locks, error) {
+func openLocks(ctx context.Context, r route, storage backend.Place) (*locks, error) {
 	if backend.AbilitiesOf(storage).Has(backend.IsPast) {
 		return nil, fault.New(fault.Usage, "as-of= is a read-only view, and cannot be a target").
 			Keeping("nothing was sent").
@@ -59,9 +58,8 @@ func openLocks(ctx context.Context, r route, storage backend.Place, id string) (
 	if !ok {
 		return nil, nil
 	}
-	name := hints.LocksPrefix + id
-	stored := hints.Read(ctx, r.repo, name)
-	l := &locks{route: r, bucket: bucket, name: name, stored: stored, Locks: stored.Locks, hidden: stored.Hidden}
+	stored := hints.ReadLocking(ctx, r.repo, TargetName(r.where))
+	l := &locks{route: r, bucket: bucket, stored: stored, Locks: stored.Locks, hidden: stored.Hidden}
 	if bucket.Lock() != 0 {
 		l.Target = TargetName(r.where)
 		return l, nil
@@ -95,7 +93,7 @@ func (l *locks) prove(ctx context.Context, chain history.Name, isNew bool) error
 
 // extendLocks follows the increments of a run, and prove. A failed extension is reported as known damage is, by a
 // warning or as failure: the target has all increments, so nothing that waits for them is held back.
-func (l *locks) extendLocks(ctx context.Context, hint *hints.Hint, run lockedRun) (failure, err error) {
+func (l *locks) extendLocks(ctx context.Context, hint *hints.Target, run lockedRun) (failure, err error) {
 	if l == nil {
 		return nil, nil
 	}
@@ -116,7 +114,7 @@ func (l *locks) extendLocks(ctx context.Context, hint *hints.Hint, run lockedRun
 	}
 	switch {
 	case err == nil || ctx.Err() != nil:
-		hint.SetReason("locks", "")
+		hint.Warnings.IsNewReason("locks", "")
 	case run.findings:
 		failure = fault.New(nil, "not all object locks in %s were extended", l.route.where).Because(err).
 			Keeping("all increments were shipped")
@@ -132,7 +130,7 @@ func (l *locks) save(ctx context.Context) {
 	if l.stored.Locks != l.Locks || l.stored.Hidden != l.hidden {
 		l.stored.Locks = l.Locks
 		l.stored.Hidden = l.hidden
-		remember(ctx, l.route.repo, l.route.logger, l.name, l.stored)
+		remember(ctx, l.route.repo, l.route.logger, l.stored)
 	}
 }
 

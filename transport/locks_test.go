@@ -43,10 +43,9 @@ func extended(s *s3test.Server) (keys []string) {
 }
 
 func (m *master) ageLocks(to string, days int) {
-	name := hints.LocksPrefix + hashOf(TargetName(to))
-	h := hints.Read(m.t.Context(), m.repo, name)
+	h := hints.ReadLocking(m.t.Context(), m.repo, TargetName(to))
 	h.Locks.Done.Since = h.Locks.Done.Since.AddDate(0, 0, -days)
-	require.NoError(m.t, hints.Write(m.t.Context(), m.repo, name, h))
+	require.NoError(m.t, h.Write(m.t.Context(), m.repo))
 }
 
 func TestLocksAreExtendedOnceAWeek(t *testing.T) {
@@ -87,10 +86,9 @@ func TestLocksCoverTheNewestChainIfTheHintHasALaterOne(t *testing.T) {
 	m.backup()
 	m.extendedBy(s, to)
 
-	name := hints.LocksPrefix + hashOf(TargetName(to))
-	h := hints.Read(t.Context(), m.repo, name)
+	h := hints.ReadLocking(t.Context(), m.repo, TargetName(to))
 	h.Locks.Chain.Number += 5
-	require.NoError(t, hints.Write(t.Context(), m.repo, name, h))
+	require.NoError(t, h.Write(t.Context(), m.repo))
 	m.ageLocks(to, 7)
 	require.Contains(t, m.extendedBy(s, to), "site/"+m.increments()[0].File)
 }
@@ -129,7 +127,7 @@ func TestLocksThatFailHoldNothingBackAndAreContinued(t *testing.T) {
 	s.Reset()
 	require.ErrorIs(t, m.shipAsCommand(to), fault.Corrupt, "the blobs of that list are still not locked")
 	m.ship(to)
-	require.NotEmpty(t, hints.Read(t.Context(), m.repo, hints.LocksPrefix+hashOf(TargetName(to))).Locks.Failure)
+	require.NotEmpty(t, hints.ReadLocking(t.Context(), m.repo, TargetName(to)).Locks.Failure)
 	for _, r := range s.Requests() {
 		require.False(t, r.Query.Has("retention"), "the pass has got past the damage")
 	}
@@ -165,14 +163,13 @@ func TestBlobsThatDamageHasHiddenAreLockedAfterTheirChainHasEnded(t *testing.T) 
 	s.Reset()
 	m.ship(to)
 	require.Empty(t, extended(s), "a backup looks once an hour")
-	name := hints.LocksPrefix + hashOf(TargetName(to))
-	h := hints.Read(t.Context(), m.repo, name)
+	h := hints.ReadLocking(t.Context(), m.repo, TargetName(to))
 	require.NotEmpty(t, h.Locks.Failure)
 	h.Hidden.Seen = h.Hidden.Seen.Add(-time.Hour)
-	require.NoError(t, hints.Write(t.Context(), m.repo, name, h))
+	require.NoError(t, h.Write(t.Context(), m.repo))
 	m.ship(to)
 	require.Subset(t, extended(s), hidden)
-	require.Empty(t, hints.Read(t.Context(), m.repo, name).Locks.Failure)
+	require.Empty(t, hints.ReadLocking(t.Context(), m.repo, TargetName(to)).Locks.Failure)
 	require.Empty(t, m.extendedBy(s, to))
 }
 

@@ -48,11 +48,10 @@ func (c nameConflict) makeRoom(ctx context.Context, f *file, other error) error 
 	if c.isStaleList(ctx, f.name) {
 		return c.quarantine(ctx, f, other)
 	}
-	note := "taken-" + hashOf(c.route.where+"/"+f.name)
-	h := hints.Read(ctx, c.route.repo, note)
+	h := hints.ReadTakenName(ctx, c.route.repo, c.route.where, f.name)
 	if h.Seen.IsZero() || time.Since(h.Seen) < 0 { // or the clock was ahead
 		h.Seen = time.Now().UTC()
-		remember(ctx, c.route.repo, c.route.logger, note, h)
+		remember(ctx, c.route.repo, c.route.logger, h)
 	}
 	if time.Since(h.Seen) < publishing {
 		// other is no cause: its kind would decide the exit code.
@@ -65,7 +64,7 @@ func (c nameConflict) makeRoom(ctx context.Context, f *file, other error) error 
 	if err := c.quarantine(ctx, f, other); err != nil {
 		return err
 	}
-	return c.route.repo.Remove(ctx, "hints/"+note)
+	return h.Remove(ctx, c.route.repo)
 }
 
 // quarantine renames what has the name of a file.

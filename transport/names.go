@@ -26,7 +26,7 @@ type nameCopier struct {
 }
 
 // forget makes the next call of send copy the names again, for a target that begins a new history.
-func (n *nameCopier) forget(hint *hints.Hint) {
+func (n *nameCopier) forget(hint *hints.Target) {
 	hint.Names = ""
 	n.isSent = false
 }
@@ -37,7 +37,7 @@ func (n *nameCopier) forget(hint *hints.Hint) {
 //
 // The hint has a hash of the names that were sent, so the target is asked only after a change, and at the first
 // contact. With recheck it is asked again, because it may have lost files.
-func (n *nameCopier) send(ctx context.Context, hint *hints.Hint, state targetState, recheck bool) {
+func (n *nameCopier) send(ctx context.Context, hint *hints.Target, state targetState, recheck bool) {
 	if n.err != nil || n.isSent {
 		return
 	}
@@ -90,7 +90,7 @@ func (n *nameCopier) warnOfOlderNames(ctx context.Context, names []repository.Na
 
 // fetch copies the names and the drops of the target into the repository of a promoted host, once in its epoch.
 // The masters before it have given and dropped them, and its repository may know nothing of that.
-func (n *nameCopier) fetch(ctx context.Context, hint *hints.Hint) {
+func (n *nameCopier) fetch(ctx context.Context, hint *hints.Target) {
 	epoch := hint.Log.Head.Epoch
 	if n.err != nil || epoch < 2 || epoch == hint.NamesEpoch {
 		return

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -12,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/testing/testkit"
 )
@@ -92,11 +92,19 @@ func (m *master) later(d time.Duration) {
 	notes, err := os.ReadDir(m.repo.Path("hints"))
 	require.NoError(m.t, err)
 	for _, e := range notes {
-		h := hints.Read(m.t.Context(), m.repo, e.Name())
-		if !h.Seen.IsZero() {
-			h.Seen = h.Seen.Add(-d)
-			require.NoError(m.t, hints.Write(m.t.Context(), m.repo, e.Name(), h))
+		path := m.repo.Path("hints/" + e.Name())
+		content, err := os.ReadFile(path)
+		require.NoError(m.t, err)
+		var hint map[string]json.RawMessage
+		var seen time.Time
+		if json.Unmarshal(content, &hint) != nil || json.Unmarshal(hint["seen_at"], &seen) != nil {
+			continue
 		}
+		hint["seen_at"], err = json.Marshal(seen.Add(-d))
+		require.NoError(m.t, err)
+		content, err = json.Marshal(hint)
+		require.NoError(m.t, err)
+		require.NoError(m.t, os.WriteFile(path, content, 0o600))
 	}
 }
 

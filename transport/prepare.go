@@ -62,7 +62,7 @@ func (o ContinueOptions) openBriefly() (targets []backend.Place) {
 
 // hasBackedUp reports whether this host has written an entry of its own to a repository, which it tests first.
 func hasBackedUp(ctx context.Context, repo backend.Dir) bool {
-	return hints.Own(ctx, repo).Exclusive != ""
+	return hints.ReadOwn(ctx, repo).Exclusive != ""
 }
 
 // catchUp gives a repository that ends before the promotion of this node what other masters have backed up since. It
@@ -72,7 +72,7 @@ func (o ContinueOptions) catchUp(ctx context.Context) error {
 		return nil
 	}
 	log := repository.ReadLog(o.Repository)
-	own := log.Sight(ctx, history.Line{}, hints.Own(ctx, o.Repository).Log)
+	own := log.Sight(ctx, history.Line{}, hints.ReadOwn(ctx, o.Repository).Log)
 	if len(own.Epochs) == 0 || own.Hint().Head.Epoch >= o.Promoted {
 		return nil
 	}

@@ -29,9 +29,9 @@ func (s *shipment) stop(ctx context.Context, v history.Verdict) (done bool, err 
 	switch v.Rule {
 	case history.TwoHistories, history.WentBack, history.Outdated, history.StaleOrigin:
 		v.Err = s.fork(ctx)
-		hints.SetOtherHistory(&s.hint, v.Rule)
+		s.hint.OtherHistory = v.Rule
 	case history.Incomparable:
-		hints.SetOtherHistory(&s.hint, v.Rule)
+		s.hint.OtherHistory = v.Rule
 	case history.NeedsFull:
 		return true, s.askForFull(ctx, v)
 	}

@@ -22,20 +22,26 @@ func findUnlogged(ctx context.Context, o ShipOptions) (done func(), left error) 
 	if !o.Findings || !hasBackedUp(ctx, o.Repository) {
 		return func() {}, nil
 	}
-	// isNew records the time of the directory in a hint, and reports whether that had another.
-	isNew := func(h *hints.Hint) bool {
-		fi, err := os.Stat(o.Repository.String())
-		return err == nil && !hints.Own(ctx, o.Repository).Tidy.Unchanged(o.Repository) &&
-			hints.SetDirectoryTime(h, fi.ModTime())
-	}
-	if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
+	if _, isChanged := noteModified(ctx, o.Repository); isChanged {
 		left = unloggedError(ctx, o.Repository)
 	}
 	return func() {
-		if h := hints.Read(ctx, o.Repository, sourceHint); isNew(&h) {
-			remember(ctx, o.Repository, o.Log, sourceHint, h)
+		if hint, isChanged := noteModified(ctx, o.Repository); isChanged {
+			remember(ctx, o.Repository, o.Log, hint)
 		}
 	}, left
+}
+
+// noteModified returns the hint of the shipments with the present time of the repository's directory. isChanged is
+// true if neither the last backup nor the last shipment has left the directory so.
+func noteModified(ctx context.Context, repo backend.Dir) (hint hints.Shipped, isChanged bool) {
+	hint = hints.ReadShipped(ctx, repo)
+	fi, err := os.Stat(repo.String())
+	if err != nil || hints.ReadOwn(ctx, repo).Tidy.Unchanged(repo) || hint.Modified.Equal(fi.ModTime()) {
+		return hint, false
+	}
+	hint.Modified = fi.ModTime()
+	return hint, true
 }
 
 // unloggedError does not count an increment that a backup is publishing. The lock is tried only if there is one, since

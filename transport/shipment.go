@@ -30,7 +30,7 @@ type shipment struct {
 
 	target backend.Place
 	log    *history.Log // of the target
-	hint   hints.Hint
+	hint   hints.Target
 	there  history.Sight // of log
 	before history.Ref   // head of log when the run began
 	sent   history.Ref   // the same when the last run had sent everything
@@ -66,7 +66,6 @@ type shipment struct {
 // ship brings the target up to date, and remembers what it learned.
 func (s *shipment) ship(ctx context.Context) error {
 	// Lock the target against other runs of this host, and open it.
-	id := hashOf(TargetName(s.where))
 	lock, err := backend.LockFile(ctx, s.Repository.Path(hints.ShipLock(TargetName(s.where))), "target "+s.where)
 	if err != nil {
 		return err
@@ -78,7 +77,7 @@ func (s *shipment) ship(ctx context.Context) error {
 	}
 	s.target = crashpoint.Wrap(ctx, target)
 	defer s.target.Close()
-	s.locks, err = openLocks(ctx, s.route(), backend.StorageOf(target), id)
+	s.locks, err = openLocks(ctx, s.route(), backend.StorageOf(target))
 	if err != nil {
 		return err
 	}
@@ -91,11 +90,11 @@ func (s *shipment) ship(ctx context.Context) error {
 	s.log = repository.OpenLog(s.target)
 
 	// Continue from what the last run knew.
-	recalled := hints.Read(ctx, s.Repository, hints.TargetPrefix+id)
+	recalled := hints.ReadTarget(ctx, s.Repository, TargetName(s.where))
 	if err := s.adoptHint(ctx, recalled, lock.Died()); err != nil {
 		return err
 	}
-	s.makeParts(id, target)
+	s.makeParts(target)
 	s.sendsOlder = sync.OnceValue(func() bool {
 		return s.All && (s.SkipsOlder == nil || !s.SkipsOlder(ctx, s.where, s.target))
 	})
@@ -121,7 +120,7 @@ func (s *shipment) ship(ctx context.Context) error {
 		s.damage = errors.Join(known, s.damage)
 	}
 	if !errors.Is(err, backend.ErrNotExclusive) && !s.target.Durable() {
-		isNew := hints.Warnings(&s.hint).IsNewReason("durable", "no")
+		isNew := s.hint.Warnings.IsNewReason("durable", "no")
 		s.Log.Log(ctx, warnIf(isNew), "this server cannot make files durable (no fsync@openssh.com, or none for "+
 			"directories): a power failure there may lose the last files that it received", "target", s.where)
 	}
@@ -129,7 +128,7 @@ func (s *shipment) ship(ctx context.Context) error {
 	// Leave a hint for the next run, also after a failure.
 	s.noteOutcome(recalled, err)
 	if isWorthSaving(s.hint, recalled) {
-		remember(ctx, s.Repository, s.Log, hints.TargetPrefix+id, s.hint)
+		remember(ctx, s.Repository, s.Log, s.hint)
 	}
 	if err != nil {
 		return err
@@ -164,7 +163,7 @@ func (s *shipment) finish(ctx context.Context) error {
 	s.noteSource(ctx)
 	s.audit.noteUsed(ctx, s.newestEpoch())
 	s.audit.noteIdentity(ctx, &s.hint, state.hasNewChain)
-	hints.ClearOtherHistory(&s.hint)
+	s.hint.OtherHistory = ""
 
 	if err := s.renewLocks(ctx); err != nil {
 		return err
@@ -226,7 +225,7 @@ func (s *shipment) result() TargetResult {
 }
 
 // makeParts makes the parts that need no I/O to begin. It needs the open target, and follows adoptHint.
-func (s *shipment) makeParts(id string, opened backend.Place) {
+func (s *shipment) makeParts(opened backend.Place) {
 	r := s.route()
 	s.progress = &progressMeter{route: r, observer: s.Progress}
 	s.files = uploader{route: r, progress: s.progress}
@@ -234,7 +233,7 @@ func (s *shipment) makeParts(id string, opened backend.Place) {
 	s.patches = patchChooser{route: r, isWanted: WantsPatches(s.where, s.Patches)}
 	s.dat = datWriter{route: r, own: s.own}
 	s.names = nameCopier{route: r, all: s.All}
-	s.reports = damageReporter{route: r, own: s.own, id: id, findings: s.Findings}
+	s.reports = damageReporter{route: r, own: s.own, id: hashOf(TargetName(s.where)), findings: s.Findings}
 	s.audit = auditNotes{route: r, all: s.All, configured: s.Configured, afterBackup: s.AfterBackup,
 		hadBackups: s.hadBackups, mount: mountFinder(opened)}
 }

@@ -17,7 +17,8 @@ import (
 func (s *shipment) noteSource(ctx context.Context) {
 	isRegular := s.AfterBackup || !s.All && s.sent != history.Ref{}
 	epoch := s.from.Hint().Head.Epoch // the master of another epoch replaces the note
-	isNoted := !s.isNew && hints.IsSourceNoted(s.hint, epoch, s.data)
+	noted := hints.SourceNoted{Epoch: epoch, Data: s.data}
+	isNoted := !s.isNew && s.hint.SourceNoted == noted
 	if !isRegular || s.data == "" || LocalDir(s.where) == "" || isNoted {
 		return
 	}
@@ -26,7 +27,7 @@ func (s *shipment) noteSource(ctx context.Context) {
 	}
 	note := hints.SourceNote{Repository: s.Repository.String(), Data: s.data, Target: LocalDir(s.where)}
 	if hints.WriteSource(ctx, s.target, s.hint.Host, note) == nil {
-		hints.SetSourceNoted(&s.hint, epoch, s.data)
+		s.hint.SourceNoted = noted
 	}
 }
 

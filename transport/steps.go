@@ -6,7 +6,6 @@ import (
 	"io/fs"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/legacy"
 	"zodbrepl/incremental/repository"
@@ -110,7 +109,7 @@ func (s *shipment) judge(ctx context.Context) (history.Verdict, error) {
 	head := s.hint.Log.Head
 	if s.before == (history.Ref{}) && len(s.there.Epochs) > 0 {
 		s.doubtOldRecords(ctx)
-		hints.SetFoundEpoch(&s.hint, s.newestEpoch().Head.Epoch, s.there.Line().At.Epoch)
+		s.hint.NoteTakeover(s.newestEpoch().Head.Epoch, s.there.Line().At.Epoch)
 	}
 	if head.Compare(s.sent.Name) < 0 {
 		s.noteWentBack(ctx, head)

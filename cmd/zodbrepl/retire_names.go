@@ -165,12 +165,12 @@ func (o *retireOptions) policyOf(ctx context.Context, where site.Address, others
 		return nil
 	}
 
-	options, isKnown := hints.KeepOptions(hints.OfTarget(ctx, backend.Dir(others[0].Dir), where.Name))
-	if isKnown && options == "" {
+	options := hints.OfTarget(ctx, backend.Dir(others[0].Dir), where.Name).Keep
+	if options.IsKnown && options.Query == "" {
 		return policy
 	}
-	keep, err := transport.KeepOf("file:///target?" + options)
-	if !isKnown || err != nil {
+	keep, err := transport.KeepOf("file:///target?" + options.Query)
+	if !options.IsKnown || err != nil {
 		return nil
 	}
 	return keep.Retains

@@ -26,8 +26,8 @@ type Origin struct {
 	Repository backend.Source
 	Log        *history.Log
 	Line       history.Line
-	Data       string     // path of the live Data.fs; "": it is on another host
-	Hint       hints.Hint // about the target, as the last shipment left it
+	Data       string       // path of the live Data.fs; "": it is on another host
+	Hint       hints.Target // about the target, as the last shipment left it
 	// Target lets Data.fs be compared with the stored increments there, and Warn gets the reason if that is needed and
 	// not possible. Only a caller that sends something sets them.
 	Target backend.Source
@@ -103,7 +103,7 @@ func (s Origin) judge(ctx context.Context, newest history.Record) (Verdict, *Cas
 	data, closer, err := filestorage.Open(s.Data)
 	c := Descent(data, s.Target, newest)
 	c.IsAccepted = true
-	if hints.HasOtherHistory(s.Hint) {
+	if s.Hint.OtherHistory != "" {
 		c.Refused = c.Newest
 	}
 	if err == nil {

@@ -10,7 +10,6 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/history"
-	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -25,7 +24,7 @@ type BlobLook struct {
 	Size    int64   `json:"first_lacking_bytes,omitempty"`
 	// Larger is true if the file of First is larger than its backup. Such a blob is First before any other.
 	Larger bool `json:"first_is_larger,omitempty"`
-	// Recorded is true if the record of findings has the result. See Hint.MoveFindings.
+	// Recorded is true if the record of findings has the result. See Own.MoveFindings.
 	Recorded bool `json:"recorded,omitempty"`
 }
 
@@ -52,7 +51,7 @@ func (l BlobLook) Covers(other BlobLook) bool { return l.lookedAt == other.looke
 
 // LastBlobLook returns what the last backup of this host into the repository knows of its blob directory.
 func LastBlobLook(ctx context.Context, repo backend.Dir) BlobLook {
-	return Read(ctx, repo, layout.OwnHint).Look
+	return ReadOwn(ctx, repo).Look
 }
 
 // LastBlobDirectory returns the blob directory of this host's last backup into the repository, or "" if that had none.
@@ -94,7 +93,7 @@ func (s *BlobSample) isOf(e history.Record) bool {
 
 // CheckSample is BlobSample.Check for the sample of the last backup of this host into the repository.
 func CheckSample(ctx context.Context, repo backend.Dir, newest history.Record) error {
-	sample := Read(ctx, repo, layout.OwnHint).Sample
+	sample := ReadOwn(ctx, repo).Sample
 	return sample.Check(repo, newest)
 }
 

@@ -34,12 +34,11 @@ func TestTheFindingsInTheHintsOfARelease(t *testing.T) {
 		finding.DamagedRepository: finding.Broad}
 	require.Equal(t, want, depths(Findings(t.Context(), repo)))
 
-	for _, name := range []string{"own", "verified"} {
-		h := Read(t.Context(), repo, name)
-		h.MoveFindings(t.Context(), repo, name, finding.Open(t.Context(), "", repo))
-	}
+	own := ReadOwn(t.Context(), repo)
+	own.MoveFindings(t.Context(), repo, finding.Open(t.Context(), "", repo))
+	ReadVerification(t.Context(), repo).MoveFindings(t.Context(), repo, finding.Open(t.Context(), "", repo))
 	require.Empty(t, Findings(t.Context(), repo))
-	require.Equal(t, map[string]string{"tail": "7"}, Own(t.Context(), repo).Told)
+	require.EqualValues(t, map[string]string{"tail": "7"}, ReadOwn(t.Context(), repo).Warnings)
 	record := finding.Open(t.Context(), "", repo)
 	require.Equal(t, want, depths(record.All()))
 	lost, _ := record.Get(finding.LostTransactions)

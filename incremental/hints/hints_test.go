@@ -11,7 +11,7 @@ import (
 )
 
 func TestAnErrorThatLastsIsOneWarning(t *testing.T) {
-	var hint Hint
+	var hint Header
 	var out strings.Builder
 	log := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	short := func(n int) error { return fmt.Errorf("read %d bytes", n) }

@@ -9,8 +9,29 @@ import (
 	"zodbrepl/incremental/history"
 )
 
-// LocksPrefix begins the name of the hint about the object locks of a target.
-const LocksPrefix = "locks-"
+const locksPrefix = "locks-"
+
+// Locking is the hint about the object locks of a target: hints/locks-<16 hex>.
+type Locking struct {
+	Header
+	Locks  Locks       `json:"locks,omitzero"`
+	Hidden HiddenFiles `json:"hidden_files,omitzero"`
+
+	file string
+}
+
+// ReadLocking returns the hint about the object locks of the target with a name, as transport.TargetName gives it.
+func ReadLocking(ctx context.Context, repo backend.Source, name string) Locking {
+	file := locksPrefix + TargetID(name)
+	h := read[Locking](ctx, repo, file)
+	h.file = file
+	return h
+}
+
+// Write replaces the hint in a repository.
+func (h Locking) Write(ctx context.Context, repo backend.Dir) error {
+	return write(ctx, repo, h.file, &h)
+}
 
 // Locks is how far the object locks of a target are extended. Its times are those of the store.
 type Locks struct {
@@ -42,8 +63,8 @@ func LocksOf(ctx context.Context, repo, target backend.Source) Locks {
 	if !backend.AbilitiesOf(target).Has(backend.StoresObjects) {
 		return Locks{}
 	}
-	for _, h := range withPrefix(ctx, repo, LocksPrefix) {
-		if isSameBucket(h.Locks.Target, target.String()) {
+	for _, file := range filesWithPrefix(ctx, repo, locksPrefix) {
+		if h := read[Locking](ctx, repo, file); isSameBucket(h.Locks.Target, target.String()) {
 			return h.Locks
 		}
 	}

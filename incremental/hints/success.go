@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/internal/layout"
 )
 
 // Operation is one whose last success a repository remembers on its host.
@@ -33,7 +32,7 @@ type Run struct {
 	Seconds   float64   `json:"run_seconds"`
 }
 
-func (o Operation) file(ext string) string { return layout.HintsDir + "/" + string(o) + ext }
+func (o Operation) file(ext string) string { return pathOf(string(o) + ext) }
 
 // The extensions of two empty files. Their times are when the run began, and when it ended.
 const (

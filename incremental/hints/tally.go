@@ -20,9 +20,15 @@ type Tally struct {
 	Failed map[string]int64 `json:"failed_counts,omitempty"`
 }
 
+// storedTally is the file hints/<operation>.tally.
+type storedTally struct {
+	Header
+	Tally Tally `json:"tally,omitzero"`
+}
+
 // ReadTally returns the Tally of an operation, an empty one when none is known.
 func (o Operation) ReadTally(ctx context.Context, repo backend.Dir) Tally {
-	return Read(ctx, repo, o.tally()).Tally
+	return read[storedTally](ctx, repo, o.tally()).Tally
 }
 
 // HasFailed counts a run that has failed. Another run at work and a wrong command line are no failures.
@@ -44,9 +50,9 @@ func (o Operation) count(ctx context.Context, repo backend.Dir, change func(*Tal
 	if _, err := os.Stat(repo.Path(layout.HintsDir)); err != nil {
 		return // it may be no repository at all
 	}
-	h := Read(ctx, repo, o.tally())
+	h := read[storedTally](ctx, repo, o.tally())
 	change(&h.Tally)
-	_ = Write(ctx, repo, o.tally(), h) // then a run is not counted
+	_ = write(ctx, repo, o.tally(), &h) // then a run is not counted
 }
 
 // Durations counts lengths of time: those up to 10 ms, up to 100 ms and so on up to 1000 s, and all.

@@ -11,6 +11,24 @@ import (
 	"zodbrepl/internal/sys/clock"
 )
 
+// Verification is the hint of this host's verifications of a repository: hints/verified.
+type Verification struct {
+	Header
+	Verified Verified `json:"verified,omitzero"`
+	// Damage is what a verification by release 10db72c has found. See MoveFindings.
+	Damage Damage `json:"damage,omitzero"`
+}
+
+// ReadVerification returns the hint of this host's verifications of a repository.
+func ReadVerification(ctx context.Context, repo backend.Source) Verification {
+	return read[Verification](ctx, repo, layout.VerifiedHint)
+}
+
+// Write replaces the hint in a repository.
+func (h Verification) Write(ctx context.Context, repo backend.Dir) error {
+	return write(ctx, repo, layout.VerifiedHint, &h)
+}
+
 // Verified is what a host remembers of its verifications of a repository. A round reads each increment, then each
 // blob, in several runs if their time is limited. So each run begins with what was not read for the longest time.
 type Verified struct {
@@ -35,7 +53,7 @@ type Damage struct {
 // ReadVerified returns what this host remembers of its verifications of a repository. Rounds that began while the
 // clock was ahead prove nothing: nobody knows when that was.
 func ReadVerified(ctx context.Context, dir backend.Dir) Verified {
-	v := Read(ctx, dir, layout.VerifiedHint).Verified
+	v := ReadVerification(ctx, dir).Verified
 	now := clock.Now(ctx)
 	if repository.IsAhead(v.Began, now) {
 		v = Verified{Since: v.Since}

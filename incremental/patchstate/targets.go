@@ -20,7 +20,7 @@ func Remembered(ctx context.Context, repo backend.Dir) map[string]bool {
 	targets := map[string]bool{}
 	for _, name := range hints.Targets(ctx, repo) {
 		if h := hints.OfTarget(ctx, repo, name); time.Since(h.Seen) < recent {
-			targets[name] = hints.WantsPatches(h)
+			targets[name] = h.WantsPatches
 		}
 	}
 	return targets

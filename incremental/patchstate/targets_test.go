@@ -11,21 +11,21 @@ import (
 )
 
 // changeHint changes the hint about a target that has just got a shipment from repo.
-func changeHint(t *testing.T, repo backend.Dir, target string, change func(*hints.Hint)) {
+func changeHint(t *testing.T, repo backend.Dir, target string, change func(*hints.Target)) {
 	t.Helper()
-	h := hints.Read(t.Context(), repo, hints.TargetPrefix+target)
+	h := hints.ReadTarget(t.Context(), repo, target)
 	h.Exclusive = target
 	h.Seen = time.Now()
 	change(&h)
-	require.NoError(t, hints.Write(t.Context(), repo, hints.TargetPrefix+target, h))
+	require.NoError(t, h.Write(t.Context(), repo))
 }
 
-func expire(h *hints.Hint) { h.Seen = h.Seen.Add(-9 * 24 * time.Hour) }
+func expire(h *hints.Target) { h.Seen = h.Seen.Add(-9 * 24 * time.Hour) }
 
 func TestOnlyRecentTargetsCanAskForPatches(t *testing.T) {
 	repo := backend.Dir(t.TempDir())
-	changeHint(t, repo, "near", func(h *hints.Hint) { hints.SetWantsPatches(h, false) })
-	changeHint(t, repo, "far", func(h *hints.Hint) { hints.SetWantsPatches(h, true) })
+	changeHint(t, repo, "near", func(h *hints.Target) { h.WantsPatches = false })
+	changeHint(t, repo, "far", func(h *hints.Target) { h.WantsPatches = true })
 	require.Equal(t, map[string]bool{"near": false, "far": true}, Remembered(t.Context(), repo))
 	require.True(t, IsWanted(t.Context(), repo))
 

@@ -12,10 +12,7 @@ import (
 	"zodbrepl/internal/sys/clock"
 )
 
-const (
-	dailyHint = "prune"
-	dailyLock = "zodbrepl.prune.lock" // cron starts more runs while a prune takes long
-)
+const dailyLock = "zodbrepl.prune.lock" // cron starts more runs while a prune takes long
 
 // OncePerDay calls prune unless that was done for the place today, in local time, and returns its error. place is the
 // name of the local repository repo or of one of its targets; the hints of repo keep the days. While another Daily of
@@ -26,7 +23,7 @@ const (
 func OncePerDay(ctx context.Context, repo backend.Dir, place string, log *slog.Logger, prune func() error) error {
 	now := clock.Now(ctx)
 	isDone := func() bool {
-		last := hints.Read(ctx, repo, dailyHint).Pruned[place]
+		last := hints.ReadPrune(ctx, repo).Pruned[place]
 		return now.Format(time.DateOnly) == last.In(now.Location()).Format(time.DateOnly)
 	}
 	if isDone() {
@@ -44,12 +41,9 @@ func OncePerDay(ctx context.Context, repo backend.Dir, place string, log *slog.L
 	if errors.Is(err, fault.Busy) || errors.Is(err, fault.Unreachable) || ctx.Err() != nil {
 		return err
 	}
-	hint := hints.Read(ctx, repo, dailyHint)
-	if hint.Pruned == nil {
-		hint.Pruned = map[string]time.Time{}
-	}
+	hint := hints.ReadPrune(ctx, repo)
 	hint.Pruned[place] = now.UTC()
-	if err := hints.Write(ctx, repo, dailyHint, hint); err != nil {
+	if err := hint.Write(ctx, repo); err != nil {
 		log.Info("cannot write the hint file: the next run prunes again", "repository", repo, "err", err)
 	}
 	return err

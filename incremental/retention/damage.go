@@ -57,7 +57,7 @@ func findDamage(ctx context.Context, src backend.Source, tidy backend.Place, pas
 		site.Tidy = nil // its shipments do that
 		more, err = site.Find(ctx)
 		found = slices.DeleteFunc(found, func(f finding.Finding) bool { // the master has the records themselves
-			return f.Kind == damagereport.DamagedElsewhere && f.Epoch == hints.Own(ctx, o.Origin).Log.Head.Epoch
+			return f.Kind == damagereport.DamagedElsewhere && f.Epoch == hints.ReadOwn(ctx, o.Origin).Log.Head.Epoch
 		})
 		found = append(found, damagereport.NotAbout(src, more)...)
 	}

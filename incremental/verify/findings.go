@@ -94,8 +94,8 @@ func (v *verifier) openFindings(ctx context.Context) *finding.Record {
 	if v.Local == "" {
 		return finding.Open(ctx, "", v.repo.Source())
 	}
-	record, h := finding.Open(ctx, "", v.Local), hints.Read(ctx, v.Local, layout.VerifiedHint)
-	h.MoveFindings(ctx, v.Local, layout.VerifiedHint, record)
+	record := finding.Open(ctx, "", v.Local)
+	hints.ReadVerification(ctx, v.Local).MoveFindings(ctx, v.Local, record)
 	return record
 }
 
@@ -122,10 +122,10 @@ func (v *verifier) recordFindings(ctx context.Context, record *finding.Record, i
 		record.Settle(ctx, v.Log, finding.DamagedRepository, depth, v.repo.Source().String(), nil)
 	}
 	if v.found.repository != nil && v.MaxTime == 0 && v.writes() { // a round that has read a part proves nothing
-		h := hints.Read(ctx, v.Local, layout.VerifiedHint)
+		h := hints.ReadVerification(ctx, v.Local)
 		if !h.Verified.Began.IsZero() {
 			h.Verified = hints.Verified{Since: h.Verified.Since}
-			_ = hints.Write(ctx, v.Local, layout.VerifiedHint, h) // else readAllSince keeps the finding
+			_ = h.Write(ctx, v.Local) // else readAllSince keeps the finding
 		}
 	}
 	var newest history.Name
@@ -211,7 +211,7 @@ func (v *verifier) isBackedUp(ctx context.Context, record *finding.Record) bool 
 	earlier, _ := record.Get(finding.DamagedBlobs)
 	given, err := os.Stat(v.Blobs)
 	return err == nil && slices.ContainsFunc(
-		[]string{earlier.Subject, hints.Read(ctx, v.repo.Source(), layout.OwnHint).Look.Directory},
+		[]string{earlier.Subject, hints.ReadOwn(ctx, v.repo.Source()).Look.Directory},
 		func(dir string) bool {
 			known, err := os.Stat(dir)
 			return err == nil && os.SameFile(given, known)

@@ -140,9 +140,9 @@ func (v *verifier) endTurn(ctx context.Context, took time.Duration) error {
 		t = hints.Verified{Since: t.Since}
 	}
 	v.res.Since, v.res.Partial = t.Since, v.turn.cut
-	h := hints.Read(ctx, v.Local, layout.VerifiedHint)
+	h := hints.ReadVerification(ctx, v.Local)
 	h.Verified = t
-	if err := hints.Write(ctx, v.Local, layout.VerifiedHint, h); err != nil && v.MaxTime > 0 {
+	if err := h.Write(ctx, v.Local); err != nil && v.MaxTime > 0 {
 		return fault.New(nil, "cannot record the progress, so the next run would begin with the same increments").
 			Because(err).
 			Remedy("give this user write permission for %s\notherwise omit --max-time",

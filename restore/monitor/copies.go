@@ -214,7 +214,7 @@ func (s *Status) readCopies(ctx context.Context, places []Place, st node.State) 
 				return err
 			}
 			if dir := places[0].Local; dir != "" && repo.Known && c.isCounted() && !outdated {
-				c.LastTID = max(c.LastTID, hints.Delivered(ctx, backend.Dir(dir), head.Name, c.Where))
+				c.LastTID = max(c.LastTID, hints.ReadLive(ctx, backend.Dir(dir)).LastDelivered(c.Where, head.Name))
 			}
 			if c.isCounted() && !outdated && (s.Live == nil || !*s.Live) {
 				c.readJournal(ctx, head.Name)
@@ -322,7 +322,7 @@ func (c *Copy) findRepozo(ctx context.Context, src backend.Source) {
 func (s *Status) explainEmpty(ctx context.Context, c *Copy, places []Place, i int) {
 	var err error
 	if own := places[0].Source; i == 0 {
-		err = hints.CheckLost(ctx, own, s.Data, s.blobs)
+		err = hints.ReadOwn(ctx, own).CheckLost(own, s.Data, s.blobs)
 		c.findRepozo(ctx, own)
 		s.explainEmptied(ctx, c, places)
 	} else {

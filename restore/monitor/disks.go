@@ -132,7 +132,7 @@ func (s *Status) readMasterDisks(ctx context.Context, places []Place) {
 	var own Copy
 	var sample []blob.ID
 	if len(places) > 0 && s.Copies[0].isCounted() {
-		hint := hints.Own(ctx, places[0].Source)
+		hint := hints.ReadOwn(ctx, places[0].Source)
 		if own, dir = s.Copies[0], cmp.Or(dir, hint.Look.Directory); dir != "" {
 			sample = own.sampleBlobs(ctx, hint.Sample)
 		}

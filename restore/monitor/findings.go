@@ -220,7 +220,7 @@ func Uncleared(ctx context.Context, o StatusOptions) error {
 	for i, p := range o.Places {
 		isOwn := i == 0 && o.Data != "" && p.Local != ""
 		if isOwn {
-			a.Epoch = hints.Own(ctx, p.Source).Log.Head.Epoch
+			a.Epoch = hints.ReadOwn(ctx, p.Source).Log.Head.Epoch
 		}
 		c := Copy{Where: p.Source.String(), place: p.Source}
 		a.readRecords(ctx, &c, p, isOwn)

@@ -34,10 +34,10 @@ func TestAStandbyStaysInViewWhileItsTargetIsAway(t *testing.T) {
 	require.NoError(t, err)
 	where := statuses[0].Host + ":" + statuses[0].Data
 	former := repository.StandbyStatus{Node: "1", Host: "former", Role: "promoted"}
-	hint := hints.Read(t.Context(), p.Repo, "target-0")
+	hint := hints.ReadTarget(t.Context(), p.Repo, p.Shipped.String())
 	hint.Exclusive = p.Shipped.String()
 	roster.Remember(&hint, append(statuses, former))
-	require.NoError(t, hints.Write(t.Context(), p.Repo, "target-0", hint))
+	require.NoError(t, hint.Write(t.Context(), p.Repo))
 	show := func() (facts, copies string, v monitor.Verdict) {
 		s, v := checkMaster(t, p, 0)
 		page := pageOf(t, monitor.Site{Status: &s, Verdict: v, Past: &page.Past{Chains: []page.ChainSpan{

@@ -87,7 +87,7 @@ func Repository(ctx context.Context, o RepositoryOptions) (res Result, err error
 			continue
 		}
 		res.Problems, res.left = nil, 0
-		recorded := cmp.Or(hints.Own(ctx, o.Place).Log.Head, hints.OfTarget(ctx, from, o.Place.String()).Log.Head)
+		recorded := cmp.Or(hints.ReadOwn(ctx, o.Place).Log.Head, hints.OfTarget(ctx, from, o.Place.String()).Log.Head)
 		r := &repositoryRepair{o: o, Run: heal.New(own, heal.Options{Place: o.Place, From: from, Local: o.Local,
 			Spool: string(o.Local), Recorded: recorded, Ends: ends, EndsOfFrom: endsOfFrom, DryRun: o.DryRun,
 			Jobs: o.Jobs, Progress: o.Progress, Restored: res.restored, Left: res.leave}), damaged: res.damaged}

@@ -71,7 +71,7 @@ func FindAbandoned(ctx context.Context, data string, st node.State, own, followe
 		if !m.has(name) { // this node has got the earlier promotions from it
 			had = promoted.Previous.Epoch
 		} else if had == 0 && own != nil { // the promotion could not read it
-			had = hints.FoundEpoch(hints.OfTarget(ctx, own, src.String()), promoted.Epoch)
+			had = hints.OfTarget(ctx, own, src.String()).Takeover.FoundBy(promoted.Epoch)
 		}
 		if err := res.examine(ctx, src, st, had, m.Reported); err != nil {
 			res.Unread[src.String()] = fault.New(nil,

@@ -33,7 +33,7 @@ func documentedKeys(t *testing.T) []string {
 // skipped is how many arguments of a method of slog.Logger precede the keys.
 var skipped = map[string]int{"Debug": 1, "Info": 1, "Warn": 1, "Error": 1, "Log": 3, "With": 0}
 
-// skippedOfHint is the same of hints.Hint.Warn.
+// skippedOfHint is the same of hints.Header.Warn.
 const skippedOfHint = 4
 
 func TestLogLinesHaveTheSameKeysEverywhere(t *testing.T) {

@@ -85,12 +85,12 @@ func TestTheNodeNameReplacesTheHostNameEverywhere(t *testing.T) {
 	})
 }
 
-// Hint.Told stores facts beside the warnings that were given. Only package hints knows their keys and their encoding.
-func TestFactsInAHintAreReadThroughAccessors(t *testing.T) {
+// A fact is a typed field of a hint, and no entry among its warnings. Only package hints knows the stored keys.
+func TestFactsInAHintAreFields(t *testing.T) {
 	productNodes(t, func(at token.Position, index *ast.IndexExpr) {
 		dir := filepath.Dir(strings.TrimPrefix(at.Filename, "../../"))
-		if lastName(index.X) == "Told" && dir != "incremental/hints" {
-			t.Errorf("%s: add an accessor to incremental/hints", at)
+		if lastName(index.X) == "Warnings" && dir != "incremental/hints" {
+			t.Errorf("%s: add a field to a record of incremental/hints", at)
 		}
 	})
 }

@@ -61,10 +61,13 @@ func (m *master) record(ctx context.Context) {
 			return
 		case <-d.news:
 		}
+		hint := hints.ReadLive(ctx, m.Repository)
 		d.mu.Lock()
-		entry, tids := d.entry, maps.Clone(d.tids)
+		hint.After = d.entry
+		hint.Delivered = maps.Clone(d.tids)
 		d.mu.Unlock()
-		err := hints.RecordDelivered(ctx, m.Repository, entry, tids, m.waits.measured()...)
+		hint.Journaled = m.waits.measured()
+		err := hint.Write(ctx, m.Repository)
 		if err != nil && ctx.Err() == nil {
 			m.Log.Debug("cannot record the delivered commits for status", "repository", m.Repository, "err", err)
 		}

@@ -176,7 +176,7 @@ func TestEachCommitIsInTheRepositoryAndOnTheTargetAtOnce(t *testing.T) {
 		for _, d := range []backend.Dir{s.o.Repository, s.target} {
 			require.Eventually(t, func() bool {
 				behind := history.Name{Epoch: 1, Number: 1}
-				return hints.Delivered(t.Context(), s.o.Repository, behind, d.String()) == s.g.LastTID()
+				return hints.ReadLive(t.Context(), s.o.Repository).LastDelivered(d.String(), behind) == s.g.LastTID()
 			}, time.Minute, 10*time.Millisecond, "status knows what was delivered")
 		}
 		require.NoError(t, s.end())

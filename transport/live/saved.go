@@ -25,7 +25,7 @@ type Saved struct {
 // increment. The error is of the kind Refused if the repository is that of another Data.fs than data.
 func ReadSaved(ctx context.Context, repo backend.Dir, data string) (s Saved, err error) {
 	log := repository.ReadLog(repo)
-	sight := log.Sight(ctx, history.Line{}, hints.Own(ctx, repo).Log)
+	sight := log.Sight(ctx, history.Line{}, hints.ReadOwn(ctx, repo).Log)
 	if sight.Err != nil || len(sight.Epochs) == 0 {
 		return s, sight.Err
 	}

@@ -101,7 +101,7 @@ func (sc *scope) isAway(ctx context.Context, failure error) bool {
 		return true
 	}
 	now := auditstate.MountOf(ctx, sc.Place)
-	return now.Missing(hints.Mount(hints.OfTarget(ctx, sc.Repository, sc.of.Copy))) != ""
+	return now.Missing(hints.OfTarget(ctx, sc.Repository, sc.of.Copy).Disk.Mount) != ""
 }
 
 func (sc *scope) unexamined(failure error) error {

@@ -39,7 +39,7 @@ func (ex *examiner) list(ctx context.Context) (l *listed, err error) {
 	if err := hints.ForgetLogs(ctx, ex.Repository, ex.of.Ends(ctx).Damaged()); err != nil {
 		return nil, err
 	}
-	l.recorded = hints.Own(ctx, ex.Repository).Log.Head
+	l.recorded = hints.ReadOwn(ctx, ex.Repository).Log.Head
 	if !ex.IsOwn {
 		l.recorded = hints.OfTarget(ctx, ex.Repository, ex.Place.String()).Log.Head
 	}

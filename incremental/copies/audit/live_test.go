@@ -21,7 +21,7 @@ func (s *site) liveTurn() int64 {
 		Records: auditstate.Of{Repository: s.Repo, Copy: s.MasterBlobs()}}
 	src := &counted{Place: s.Repo}
 	if l.IsDue(s.ctx) {
-		l.Turn(s.ctx, src, hints.Own(s.ctx, s.Repo).Log.Head)
+		l.Turn(s.ctx, src, hints.ReadOwn(s.ctx, s.Repo).Log.Head)
 	}
 	return src.requests.Load()
 }

@@ -202,7 +202,7 @@ func (el *election) isEarlier(ctx context.Context, f, rival *form) bool {
 	wasSeen := func(src backend.Source) bool {
 		ends, _ := auditstate.Of{Repository: el.Repository, Copy: src.String()}.Ends(ctx).WithNoted(ctx, src)
 		return ends.Certain()[f.Name.Path()].Entry == f.SHA256 ||
-			el.isRepository(src) && hints.Own(ctx, el.Repository).HasSeen(f.Ref())
+			el.isRepository(src) && hints.ReadOwn(ctx, el.Repository).HasSeen(f.Ref())
 	}
 	return slices.ContainsFunc(slices.Concat(f.holders, rival.holders), wasShipped) ||
 		slices.ContainsFunc(f.holders, cannotChange) || slices.ContainsFunc(rival.holders, wasSeen)

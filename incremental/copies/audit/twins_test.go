@@ -95,12 +95,12 @@ func TestTwinsAreSettledWithoutRecords(t *testing.T) {
 func TestARecordBreaksATieAgainstTheRepository(t *testing.T) {
 	s := newSite(t)
 	s.ship()
-	good, seen := s.files(s.own, needed), hints.Own(s.ctx, s.Repo).Log.Head
+	good, seen := s.files(s.own, needed), hints.ReadOwn(s.ctx, s.Repo).Log.Head
 	s.alter(s.own, 6)
 	require.True(t, s.CompareEntries(s.ctx, s.target))
 	require.Equal(t, 1, s.Read(s.ctx, s.own, audit.Budget{}).Healed)
 	require.Equal(t, good, s.files(s.own, needed))
-	require.Equal(t, seen, hints.Own(s.ctx, s.Repo).Log.Head)
+	require.Equal(t, seen, hints.ReadOwn(s.ctx, s.Repo).Log.Head)
 }
 
 func TestAStandbyDoesNotOutvoteWhatWasShipped(t *testing.T) {

@@ -38,7 +38,7 @@ func MountOf(ctx context.Context, target backend.Source) (m diskspace.Mount) {
 // with its files.
 func (o Of) MustBeMounted(ctx context.Context, target backend.Source) error {
 	hint := hints.OfTarget(ctx, o.Repository, o.Copy)
-	earlier := hints.Mount(hint)
+	earlier := hint.Disk.Mount
 	if point := o.MissingMount(ctx); point != "" { // release 1 has shipped to the disk below
 		earlier = diskspace.Mount{Point: point}
 	}
@@ -46,7 +46,7 @@ func (o Of) MustBeMounted(ctx context.Context, target backend.Source) error {
 		return nil
 	}
 
-	if !hints.MayHaveTwin(hint) { // first, since the mount takes a request for each directory of the path
+	if !hint.MayHaveTwin { // first, since the mount takes a request for each directory of the path
 		last, err := repository.ReadLog(target).Read(ctx, hint.Log.Head.Name)
 		if err == nil && last.Ref() == hint.Log.Head || errors.Is(err, fault.Unreachable) {
 			return err

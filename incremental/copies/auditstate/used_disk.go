@@ -68,7 +68,7 @@ func (u Used) Away(ctx context.Context, v history.Verdict, repo backend.Dir, hea
 		return nil
 	}
 	first := u.FirstOfLastDisk(ctx, repo)
-	if head.Epoch != first.Epoch || head.Compare(first) >= 0 || hints.Own(ctx, repo).Log.Head.Compare(first) >= 0 {
+	if head.Epoch != first.Epoch || head.Compare(first) >= 0 || hints.ReadOwn(ctx, repo).Log.Head.Compare(first) >= 0 {
 		return nil
 	}
 	there, err := target.Read(ctx, head.Name)

@@ -169,7 +169,7 @@ func FormerRepository(ctx context.Context, src backend.Source, dir backend.Dir, 
 // recently by another job than the backup.
 func isPrunedWithoutBackups(ctx context.Context, dir backend.Dir, promoted, now time.Time) bool {
 	last, _ := hints.Retentions.LastSuccess(dir)
-	daily := hints.Read(ctx, dir, string(hints.Retentions)).Pruned[dir.String()]
+	daily := hints.ReadPrune(ctx, dir).Pruned[dir.String()]
 	isOfBackup := last.Began.Sub(daily) < time.Hour // an audit may come between the two times
 	return last.Began.After(promoted) || !isOfBackup && now.Sub(last.Began) < prunedEvery
 }

@@ -65,13 +65,13 @@ func (v Versions) answerOf(ctx context.Context, name string, bucket backend.Vers
 		return answer
 	}
 
-	hint := hints.Read(ctx, v.Repository, string(hints.Retentions))
-	last := hints.OldVersions(hint, name)
+	hint := hints.ReadPrune(ctx, v.Repository)
+	last := hint.OldVersions[name]
 	if answer == "" || answer == last {
 		return last
 	}
-	hints.SetOldVersions(&hint, name, answer)
-	_ = hints.Write(ctx, v.Repository, string(hints.Retentions), hint) // only the status page would miss it
+	hint.OldVersions[name] = answer
+	_ = hint.Write(ctx, v.Repository) // only the status page would miss it
 	return answer
 }
 

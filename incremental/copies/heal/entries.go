@@ -46,7 +46,7 @@ func (r *Run) zeros(ctx context.Context, names []history.Name) error {
 	}
 	isKnown := func(ref history.Ref) bool {
 		return r.Ends[ref.Path()].Entry == ref.SHA256 || slices.ContainsFunc(witnesses, func(src backend.Source) bool {
-			return slices.ContainsFunc(history.Sight{Epochs: hints.Own(ctx, src).Log.Epochs}.Line().Turns,
+			return slices.ContainsFunc(history.Sight{Epochs: hints.ReadOwn(ctx, src).Log.Epochs}.Line().Turns,
 				func(t history.Turn) bool { return t.Zero == ref })
 		})
 	}

@@ -129,7 +129,7 @@ func (s Site) newestIncrement(ctx context.Context) (history.Record, bool) {
 		return history.Record{}, false
 	}
 	log := repository.ReadLog(s.Newest)
-	head := log.Sight(ctx, history.Line{}, hints.Own(ctx, s.Newest).Log).Hint().Head
+	head := log.Sight(ctx, history.Line{}, hints.ReadOwn(ctx, s.Newest).Log).Hint().Head
 	if head == (history.Ref{}) {
 		return history.Record{}, false
 	}

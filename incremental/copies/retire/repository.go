@@ -44,7 +44,7 @@ func (s Site) hasLostLog(ctx context.Context) bool {
 		return false
 	}
 	log, err := repository.ReadLog(s.home()).Listing(ctx)
-	return err == nil && len(log.Entries) == 0 && hints.CheckLost(ctx, s.home(), s.Data, "") != nil
+	return err == nil && len(log.Entries) == 0 && hints.ReadOwn(ctx, s.home()).CheckLost(s.home(), s.Data, "") != nil
 }
 
 // ownHint is the record by which a backup knows that the repository has had a log.

@@ -80,12 +80,12 @@ func (s Site) home() backend.Dir {
 }
 
 // hint returns the record of the last shipment to a target. ok is false if this host has none.
-func (s Site) hint(ctx context.Context, c *Copy) (last hints.Hint, ok bool) {
+func (s Site) hint(ctx context.Context, c *Copy) (last hints.Target, ok bool) {
 	if s.home() == "" {
 		return last, false
 	}
 	for _, name := range c.Names {
-		h := hints.Read(ctx, s.home(), hints.TargetPrefix+hints.TargetID(name))
+		h := hints.ReadTarget(ctx, s.home(), name)
 		exists := h.Exclusive != "" || h.Log.Head.Epoch > 0
 		if exists && h.Log.Head.Compare(last.Log.Head.Name) >= 0 {
 			last, ok = h, true

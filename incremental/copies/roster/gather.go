@@ -40,7 +40,7 @@ func Recall(ctx context.Context, repo backend.Dir) []Report {
 
 // SeenIn returns the reports that the shipments from repo have last seen in a target.
 func SeenIn(ctx context.Context, repo backend.Dir, target string) (seen []Report) {
-	if json.Unmarshal([]byte(hints.SeenStandbys(hints.OfTarget(ctx, repo, target))), &seen) != nil {
+	if json.Unmarshal([]byte(hints.OfTarget(ctx, repo, target).SeenStandbys), &seen) != nil {
 		return nil
 	}
 	return seen
@@ -50,7 +50,7 @@ func SeenIn(ctx context.Context, repo backend.Dir, target string) (seen []Report
 const maxRemembered = 32
 
 // Remember records the newest statuses of a target in the hint about it, for Recall.
-func Remember(hint *hints.Hint, statuses []repository.StandbyStatus) {
+func Remember(hint *hints.Target, statuses []repository.StandbyStatus) {
 	reports := ReportsOf(statuses...)
 	slices.SortStableFunc(reports, func(a, b Report) int { return b.Updated.Compare(a.Updated) })
 
@@ -58,5 +58,5 @@ func Remember(hint *hints.Hint, statuses []repository.StandbyStatus) {
 	if len(reports) > 0 {
 		encoded, _ = json.Marshal(reports[:min(len(reports), maxRemembered)]) // after an error, none is remembered
 	}
-	hints.SetSeenStandbys(hint, string(encoded))
+	hint.SeenStandbys = string(encoded)
 }

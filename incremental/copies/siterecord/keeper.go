@@ -86,13 +86,13 @@ func (k Keeper) renew(ctx context.Context, last record, o occasion) record {
 	switch {
 	case ctx.Err() != nil:
 	case isStored:
-		k.remember(ctx, func(h *hints.Hint) {
-			hints.SetSiteRecord(h, k.Name, next.encode())
-			hints.Warnings(h).IsNewReason(k.topic(), "")
+		k.remember(ctx, func(h *hints.Prune) {
+			h.SiteRecords[k.Name] = string(next.encode())
+			h.Warnings.IsNewReason(k.topic(), "")
 		})
 		return next
 	case err != nil && o.isShipped && !errors.Is(err, fault.Unreachable):
-		k.remember(ctx, func(h *hints.Hint) {
+		k.remember(ctx, func(h *hints.Prune) {
 			h.WarnOf(k.Log, k.topic(), err, "cannot record the retention policy in the target", "target", k.Target)
 		})
 	case err != nil: // the shipments report an outage
@@ -138,7 +138,7 @@ func (k Keeper) write(ctx context.Context, next record, o occasion) (_ record, i
 
 // masterOf returns who has written the newest entry of a local repository.
 func masterOf(ctx context.Context, repo backend.Dir) (master, error) {
-	sight := repository.ReadLog(repo).Sight(ctx, history.Line{}, hints.Own(ctx, repo).Log)
+	sight := repository.ReadLog(repo).Sight(ctx, history.Line{}, hints.ReadOwn(ctx, repo).Log)
 	return masterIn(sight), sight.Err
 }
 
@@ -150,16 +150,16 @@ func masterIn(s history.Sight) master {
 	return master{Lineage: s.Lineage, Epoch: newest.Head.Epoch, Host: newest.Host}
 }
 
-func (k Keeper) remember(ctx context.Context, change func(*hints.Hint)) {
+func (k Keeper) remember(ctx context.Context, change func(*hints.Prune)) {
 	k.HintLock.Lock()
 	defer k.HintLock.Unlock()
-	h := hints.Read(ctx, k.Repository, hints.PruneHint)
+	h := hints.ReadPrune(ctx, k.Repository)
 	change(&h)
-	_ = hints.Write(ctx, k.Repository, hints.PruneHint, h) // without it, the next run reads the record again
+	_ = h.Write(ctx, k.Repository) // without it, the next run reads the record again
 }
 
 func lastWritten(ctx context.Context, repo backend.Dir, name string) record {
-	r, _ := decode(hints.SiteRecord(hints.Read(ctx, repo, hints.PruneHint), name))
+	r, _ := decode([]byte(hints.ReadPrune(ctx, repo).SiteRecords[name]))
 	return r
 }
 

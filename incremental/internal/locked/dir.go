@@ -15,7 +15,6 @@ import (
 	"zodbrepl/incremental/hints"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/internal/dirstate"
-	"zodbrepl/incremental/internal/layout"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -26,8 +25,8 @@ type Dir struct {
 	Log        *slog.Logger
 	History    *history.Log
 	Findings   *finding.Record
-	Hint       hints.Hint
-	Recalled   hints.Hint     // the hint as it was read
+	Hint       hints.Own
+	Recalled   hints.Own      // the hint as it was read
 	Files      dirstate.Files // of the repository's own directory
 	Run        string         // random: no other run uses the same temporary names
 	// KeepsLists: the run copies blobs, so a list that it does not publish saves the next run from reading them again.
@@ -43,8 +42,8 @@ func Open(ctx context.Context, repo backend.Dir, data string, log *slog.Logger) 
 		return nil, err
 	}
 	d := &Dir{Repository: repo, Log: log, History: repository.WriteLog(repo, log), Run: randomID(), lock: lock,
-		Recalled: hints.Read(ctx, repo, layout.OwnHint), Findings: finding.Open(ctx, data, repo)}
-	d.Recalled.MoveFindings(ctx, repo, layout.OwnHint, d.Findings)
+		Recalled: hints.ReadOwn(ctx, repo), Findings: finding.Open(ctx, data, repo)}
+	d.Recalled.MoveFindings(ctx, repo, d.Findings)
 	d.Hint = d.Recalled
 	return d, nil
 }
@@ -75,7 +74,7 @@ func (d *Dir) Remember(ctx context.Context) {
 		return
 	}
 	d.Announce()
-	if err := hints.Write(ctx, d.Repository, layout.OwnHint, d.Hint); err != nil {
+	if err := d.Hint.Write(ctx, d.Repository); err != nil {
 		d.Log.Info("cannot write the hint file: the next run takes longer", "repository", d.Repository, "err", err)
 	}
 }

@@ -120,7 +120,7 @@ func (p *Past) readChains(ctx context.Context, src backend.Source, next retentio
 	}
 	var journaled []hints.Journaled
 	if !backend.AbilitiesOf(src).Has(backend.StoresObjects) { // no live backup has its repository there
-		journaled = hints.ReadJournaled(ctx, src)
+		journaled = hints.ReadLive(ctx, src).Journaled
 	}
 	for _, j := range journaled {
 		p.Delays = append(p.Delays, Delay{Since: j.Committed, Until: j.Stored})

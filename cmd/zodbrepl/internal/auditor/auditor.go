@@ -135,7 +135,7 @@ func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
 		live := audit.Live{Data: a.Data, Blobs: dir, Records: auditstate.Of{Repository: a.Repo, Copy: dir},
 			IsBeside: a.IsLive, Log: s.Log}
 		if audit.BacksUpInto(a.Repo) && live.IsDue(ctx) {
-			live.Turn(ctx, a.Repo, hints.Own(ctx, a.Repo).Log.Head)
+			live.Turn(ctx, a.Repo, hints.ReadOwn(ctx, a.Repo).Log.Head)
 		}
 		if audit.BacksUpInto(a.Repo) && a.BlobLink != nil {
 			live.Separate(ctx, audit.Links{Repository: a.Repo, AreWanted: *a.BlobLink, Reserve: s.Reserve})
@@ -174,7 +174,7 @@ func (a *Runner) noteFilling(where site.Address, res audit.Result) {
 // Prepare heals the entries of a repository that has lost its hints. Nothing else shows a changed digit in the newest
 // one, and a backup would continue it for good.
 func (a *Runner) Prepare(ctx context.Context) {
-	if len(a.Targets) == 0 || hints.Own(ctx, a.Repo).Log.Head != (history.Ref{}) {
+	if len(a.Targets) == 0 || hints.ReadOwn(ctx, a.Repo).Log.Head != (history.Ref{}) {
 		return
 	}
 	if entries, _ := a.Repo.List(ctx, history.Dir); len(entries) == 0 {

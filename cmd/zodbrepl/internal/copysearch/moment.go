@@ -118,7 +118,7 @@ func CopyAhead(ctx context.Context, c *app.Common, own backend.Place, log *slog.
 // ahead returns another copy whose log goes on after that of the repository, or nil. That takes a few reads of each
 // copy that is up to date.
 func (s *search) ahead(ctx context.Context) (ahead *OtherCopy) {
-	own := repository.ReadLog(s.own).Sight(ctx, history.Line{}, hints.Own(ctx, s.own).Log).Hint()
+	own := repository.ReadLog(s.own).Sight(ctx, history.Line{}, hints.ReadOwn(ctx, s.own).Log).Hint()
 	for _, c := range s.copies {
 		_ = s.ask(ctx, c, func(p backend.Place) error { // c.unknown has the error
 			other := repository.ReadLog(p).Sight(ctx, history.Line{}, own)

@@ -116,7 +116,7 @@ func (d Database) NodeOfRecords(limit time.Duration) string {
 	// Without a configuration, the log names its writer, and the record beside Data.fs shows if that is this host.
 	ctx := d.Site.Background()
 	name, _ := timeout.Get(ctx, timeout.Limit{Where: dir, After: limit}, func() (string, error) {
-		epochs := repository.ReadLog(dir).Sight(ctx, history.Line{}, hints.Own(ctx, dir).Log).Epochs
+		epochs := repository.ReadLog(dir).Sight(ctx, history.Line{}, hints.ReadOwn(ctx, dir).Log).Epochs
 		if n := len(epochs) - 1; n >= 0 && (auditstate.Used{Data: epochs[n].Path}).NodeName(ctx) == epochs[n].Host {
 			return epochs[n].Host, nil
 		}
@@ -136,7 +136,7 @@ func (d Database) remembered(a Address, data string) (s, former Settings) {
 		return s, former
 	}
 	s.Repository = a
-	h := hints.Own(ctx, dir)
+	h := hints.ReadOwn(ctx, dir)
 	log := repository.ReadLog(dir)
 	sight := log.Sight(ctx, history.Line{}, h.Log)
 	for _, e := range sight.Epochs { // the last one counts

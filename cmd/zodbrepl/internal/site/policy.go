@@ -114,11 +114,11 @@ func (all Copies) Recall(ctx context.Context) Copies {
 // target that was only ever copied as a whole, like a tape, is owed no later chain.
 func (c Copy) recall(ctx context.Context) retention.Keep {
 	repo := backend.Dir(c.of.Repository.Local())
-	hint := hints.Read(ctx, repo, hints.TargetPrefix+hints.TargetID(c.Name))
-	if hints.IsWholeCopy(hint) {
+	hint := hints.ReadTarget(ctx, repo, c.Name)
+	if hint.IsWholeCopy {
 		return retention.Keep{}
 	}
-	if options, _ := hints.KeepOptions(hint); options != "" {
+	if options := hint.Keep.Query; options != "" {
 		keep, err := transport.KeepOf("file:///target?" + options)
 		if err != nil { // a later release has written them
 			return retention.Keep{Last: -1}
