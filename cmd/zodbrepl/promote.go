@@ -1,29 +1,28 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
-	"path/filepath"
+	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/promotion"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/units"
-	"zodbrepl/restore/clientcache"
-	"zodbrepl/restore/node"
 	"zodbrepl/restore/standby"
-	"zodbrepl/transport"
 )
 
 // noLoss is true after any failure of a command that may change the role of a host.
@@ -115,44 +114,20 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 	if o.Blobs != "" && o.noBlobs {
 		return nil, fault.New(fault.Usage, "--blobs and --no-blobs exclude each other")
 	}
-	p := standby.PromoteOptions{Exec: o.exec, Wait: o.wait, DrainLimit: o.drainLimit, MostAdvanced: o.mostAdvanced,
-		IgnoreLaterFormats: o.ignoreLater, Blobs: o.Blobs, Version: version, Log: out.Logger(),
-		OutageLimit: o.outageLimit, MustRead: !o.Given["outage-limit"], DryRun: o.DryRun,
-		NoBlobs: o.noBlobs, SkipMissingBlobs: o.skipMissing}
-	from, _, err := o.DB.Followed()
+	log := out.Logger()
+	to, err := o.Connect(log)
 	if err != nil {
 		return nil, err
 	}
-	if from.Name != "" {
-		place, err := o.openSource(ctx, from.String(), p.Log)
-		if err != nil {
-			return nil, err
-		}
-		defer place.Close()
-		p.Source, p.NoDrain = place, o.noDrain
+	p := promotion.Options{DB: o.DB, Connect: to, Promote: standby.PromoteOptions{Exec: o.exec, Wait: o.wait,
+		DrainLimit: o.drainLimit, NoDrain: o.noDrain, OutageLimit: o.outageLimit, MustRead: !o.Given["outage-limit"],
+		MostAdvanced: o.mostAdvanced, IgnoreLaterFormats: o.ignoreLater, QueueSize: o.QueueSize, DryRun: o.DryRun,
+		Blobs: o.Blobs, NoBlobs: o.noBlobs, SkipMissingBlobs: o.skipMissing, Version: version, Log: log}}
+	if !o.DryRun && !out.JSON && ui.IsTerminal(os.Stdin) && ui.IsTerminal(out.Stdout) {
+		p.Confirm = func(ctx context.Context, refusal error) bool { return confirmPromotion(ctx, out, refusal) }
 	}
-	if p.Data, err = filepath.Abs(o.Data); err != nil {
-		return nil, err
-	}
-	p.QueueSize = clientcache.QueueSize(p.Data, o.QueueSize)
-	if o.Repository != "" {
-		if p.Repository, err = app.LocalRepository(o.DB.Repository); err != nil {
-			return nil, err
-		}
-	}
-	if own := o.DB.Configured.Repository; own.Name != "" {
-		place, err := o.OpenBriefly(ctx, own, nil, p.Log)
-		if err != nil {
-			return nil, err
-		}
-		defer place.Close()
-		p.Backups = place
-	}
-	copies := o.openCopies(ctx, from, p.Log)
-	defer copies.Close()
-	p.Copies = o.promotionCopies(ctx, copies)
 
-	res, err := o.promoteOrAsk(ctx, p, from, copies, out)
+	res, err := promotion.Run(ctx, p)
 	if res.Epoch == 0 {
 		return nil, err
 	}
@@ -163,7 +138,7 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 	var rescue string
 	var hasAbandoned bool
 	isUnusual := !out.JSON && render.IsUnusualPromotion(res)
-	for _, f := range finding.Open(ctx, p.Data, nil).All() {
+	for _, f := range finding.Open(ctx, site.Absolute(o.Data), nil).All() {
 		hasAbandoned = hasAbandoned || f.Kind == finding.AbandonedTransactions
 		isInReport := f.Kind == finding.AbandonedTransactions && isUnusual && res.Unapplied > 0
 		next := fault.NextStep(f.Err()).Map(o.Advisor().Complete).String()
@@ -172,7 +147,7 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 		}
 		// Without a terminal nobody may read the report, and the warning becomes a notification.
 		if !f.Kind.IsWarning() && !(isInReport && ui.IsTerminal(out.Stderr)) {
-			p.Log.Warn(known, "err", f.Err(), "next", next)
+			log.Warn(known, "err", f.Err(), "next", next)
 		}
 	}
 	return res, cmp.Or(err, out.Report(res, func(w io.Writer) {
@@ -193,18 +168,13 @@ func runPromote(ctx context.Context, o *promoteOptions, out *ui.Console) (any, e
 	}), res.BlobFault)
 }
 
-// openSource opens the followed repository. Only a promotion that needs its transactions waits long for a response.
-func (o *promoteOptions) openSource(ctx context.Context, from string, log *slog.Logger) (backend.Place, error) {
-	to, err := o.Connect(log)
-	if err != nil {
-		return nil, err
-	}
-	to.Timeout = app.ShortPatience
-	if st, _, _ := node.ReadState(ctx, o.Data); st.Role == node.Standby && !o.noDrain && !o.DryRun {
-		to.Timeout = cmp.Or(o.drainLimit, standby.DefaultDrainLimit)
-	}
-	to.Timeout = cmp.Or(o.outageLimit, to.Timeout)
-	return transport.Open(from, to)
+// confirmPromotion asks whether to do without the copies that a refusal lists.
+func confirmPromotion(ctx context.Context, out *ui.Console, refusal error) bool {
+	w := out.ResultWriter()
+	plain.Fprintf(w, "%v\n", refusal)
+	answer, err := ui.ReadLine(ctx, bufio.NewReader(os.Stdin), w,
+		"Promote without them? No other host may be the master, and this cannot be undone. [y/N]", "")
+	return err == nil && slices.Contains([]string{"y", "yes"}, strings.ToLower(answer))
 }
 
 func printPromotionPlan(w io.Writer, r standby.PromoteResult) {

@@ -1,4 +1,4 @@
-package main
+package promotion
 
 import (
 	"bytes"
@@ -38,7 +38,9 @@ func promote(ctx context.Context, p standby.PromoteOptions, from site.Address, c
 		return res, fault.New(nil, "promote as the owner of Data.fs has failed too (%v)", err).Because(refusal)
 	}
 	if p.Exec != "" && !p.DryRun {
-		p.Source, p.Backups, p.Copies = nil, nil, nil
+		p.Source = nil
+		p.Backups = nil
+		p.Copies = nil
 		_, err = standby.Promote(ctx, p)
 	}
 	return res, err
@@ -73,7 +75,8 @@ func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, f
 	if !p.MustRead {
 		cmd.Args = append(cmd.Args, "--outage-limit", p.OutageLimit.String())
 	}
-	cmd.Args[0], cmd.Dir = "zodbrepl", "/"
+	cmd.Args[0] = "zodbrepl"
+	cmd.Dir = "/"
 	cmd.Env = slices.DeleteFunc(owner.Environment(), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		return strings.HasPrefix(name, app.VariablePrefix) && name != app.NowVariable
@@ -84,7 +87,8 @@ func promoteAs(ctx context.Context, owner app.Owner, p standby.PromoteOptions, f
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: owner.Credential(), Setsid: true}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	var said strings.Builder
-	cmd.Stdin, cmd.Stderr = bytes.NewReader(key), &said
+	cmd.Stdin = bytes.NewReader(key)
+	cmd.Stderr = &said
 	out, err := cmd.Output()
 	for line := range strings.Lines(said.String()) {
 		p.Log.Warn("promote as the owner of Data.fs reports", "reason", strings.TrimSpace(line))
