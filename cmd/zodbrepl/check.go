@@ -13,7 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/render"
+	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/finding/triage"
@@ -101,7 +101,7 @@ func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 			o = given // the text file also reports that the settings cannot be resolved
 		}
 	}
-	var results []render.Checked
+	var results []nodecheck.Result
 	if err == nil && r.Command != nil {
 		ctx = r.Context(ctx)
 		results, err = checkAll(ctx, r)
@@ -129,7 +129,7 @@ func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 }
 
 // checkAll returns the results of the databases in their order, without those that have an error.
-func checkAll(ctx context.Context, r *app.Request) (results []render.Checked, err error) {
+func checkAll(ctx context.Context, r *app.Request) (results []nodecheck.Result, err error) {
 	var done sync.Map // by options: several databases may be checked at the same time
 	err = app.Each(func(ctx context.Context, o *checkOptions, out *ui.Console) error {
 		result, err := runCheck(ctx, o, out.Logger())
@@ -143,28 +143,29 @@ func checkAll(ctx context.Context, r *app.Request) (results []render.Checked, er
 	})(ctx, r)
 	for _, j := range r.Jobs {
 		if result, ok := done.Load(j.Options); ok {
-			results = append(results, result.(render.Checked))
+			results = append(results, result.(nodecheck.Result))
 		}
 	}
 	return results, err
 }
 
-func runCheck(ctx context.Context, o *checkOptions, log *slog.Logger) (render.Checked, error) {
+func runCheck(ctx context.Context, o *checkOptions, log *slog.Logger) (nodecheck.Result, error) {
 	if err := o.mustNameNode(); err != nil {
-		return render.Checked{}, err
+		return nodecheck.Result{}, err
 	}
+	n := observed{nodeOptions: &o.nodeOptions, log: log}
 	if o.preflight {
-		return preflight(ctx, &o.nodeOptions, log)
+		return runPreflight(ctx, n)
 	}
 	if cmp.Or(o.Webhook, o.Notify, o.Ping) != "" {
-		return render.Checked{}, fault.New(fault.Usage, "check: --webhook, --notify and --ping need --preflight").
+		return nodecheck.Result{}, fault.New(fault.Usage, "check: --webhook, --notify and --ping need --preflight").
 			Remedy("check itself sends no notifications; give these options to backup or watch")
 	}
-	return observed{nodeOptions: &o.nodeOptions, log: log}.read(ctx)
+	return n.read(ctx)
 }
 
 // writeTextfile writes the metrics of all databases. If the check itself has failed, they are followed by its level.
-func writeTextfile(ctx context.Context, path string, results []render.Checked, checkErr error) error {
+func writeTextfile(ctx context.Context, path string, results []nodecheck.Result, checkErr error) error {
 	now := clock.Now(ctx)
 	m := monitor.Metrics{}
 	for _, r := range results {
@@ -199,7 +200,7 @@ func withoutBars(text string) string {
 }
 
 // printChecked writes the output of a plug-in: a line with the gravest problem and the measures, then the problems.
-func printChecked(w io.Writer, level triage.Level, all []render.Checked) {
+func printChecked(w io.Writer, level triage.Level, all []nodecheck.Result) {
 	text := func(s string) string { return withoutBars(plain.Line(s)) }
 	var summary, measures, details []string
 	for _, r := range all {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/finding/triage"
@@ -20,7 +21,7 @@ import (
 
 func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 	next := fault.Stepf("first %s\nsecond", "/a\nOK").String()
-	found := []render.Checked{{Verdict: monitor.Verdict{Level: triage.Critical, Summary: "bad\nOK",
+	found := []nodecheck.Result{{Verdict: monitor.Verdict{Level: triage.Critical, Summary: "bad\nOK",
 		Findings: []monitor.Finding{{Level: triage.Critical, Text: "bad\nOK", Next: fault.Text(next)}}}}}
 	var check, promoted, rejoined strings.Builder
 	printChecked(&check, triage.Critical, found)

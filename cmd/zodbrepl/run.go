@@ -14,6 +14,7 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/daemon"
+	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
 	"zodbrepl/cmd/zodbrepl/internal/runner"
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/site"
@@ -150,7 +151,7 @@ func (p *planLoader) load(ctx context.Context) (*runner.Plan, error) {
 func (p *planLoader) checkOf(node *nodeOptions) func(context.Context, service.Record) monitor.Verdict {
 	return func(ctx context.Context, r service.Record) monitor.Verdict {
 		o := observed{nodeOptions: node, probes: p.probes, log: slog.New(slog.DiscardHandler)}
-		result, err := o.readWith(ctx, r)
+		result, err := o.readWith(ctx, nodecheck.Options{Running: &r})
 		if err != nil {
 			return monitor.UnreadableVerdict(err)
 		}

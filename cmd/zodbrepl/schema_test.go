@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/filestorage"
@@ -49,7 +50,7 @@ var sources = func() string {
 // documents are the Go types of every result in JSON. A command with several types prints one of them on each line.
 var documents = map[string][]any{
 	"backup":   {backupDocument{}},
-	"check":    {render.Checked{}},
+	"check":    {nodecheck.Result{}},
 	"check-fs": {checkFSDocument{}},
 	"config":   {configDocument{}},
 	"diff":     {transactionLine{}, objectLine{}, summaryLine{}},
@@ -136,7 +137,7 @@ var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.Veri
 	"main.", "", "repository.", "incremental.", "hints.", "incremental.",
 	"verify.", "incremental.",
 	"browse.", "look.", "patchstate.", "patching.", "setup.Result", "initDocument", "setup.", "",
-	"render.C", "c", "render.D", "d", "render.E", "e", "render.S", "s", "render.", "",
+	"nodecheck.Result", "checked", "render.D", "d", "render.E", "e", "render.S", "s", "render.", "",
 	"catalog.Moment", "restore.Moment",
 	"retention.", "incremental.")
 

@@ -1,80 +1,84 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
-	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/board"
 	"zodbrepl/cmd/zodbrepl/internal/gate"
-	"zodbrepl/internal/sys/clock"
-	"zodbrepl/internal/text/strictjson"
+	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
+	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/retention"
+	"zodbrepl/internal/sys/timeout"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/monitor"
-	"zodbrepl/restore/monitor/page"
 )
 
-// board has the last known status of each node, for HTTP.
-type board struct {
-	*monitor.Board
-	nodes   []observed
-	refresh time.Duration
-	turns   map[string]turn // by the name of the database
-}
-
-// turn lets one reading of a database run at a time, because each holds the listings of a repository in memory. One
-// that takes long or hangs delays the other by app.ShortPatience only.
-type turn chan struct{}
-
-func (t turn) take() (release func()) {
-	select {
-	case t <- struct{}{}:
-		return func() { <-t }
-	case <-time.After(app.ShortPatience):
-		return func() {}
-	}
-}
-
-func newBoard(ctx context.Context, nodes []observed, refresh time.Duration) board {
-	b := board{&monitor.Board{MaxAge: 2*refresh + time.Minute, Pasts: map[string]*page.PastReader{},
-		Searches: map[string]page.OpenRepository{}}, nodes, refresh, map[string]turn{}}
-	for _, n := range nodes {
-		n.withReach = true
-		t := make(turn, 1)
-		b.turns[n.Label()], b.Pasts[n.Label()] = t, pastReader(ctx, &n.Common, n.probes, n.log, t)
-		b.Searches[n.Label()] = searchedRepository(&n.Common, n.probes, n.log)
-		b.Set(strictjson.WithLists(monitor.Site{Storage: n.Label()}).(monitor.Site))
-	}
-	return b
-}
-
-// serve answers until stop is called, and reads the nodes until ctx ends.
-func (b board) serve(ctx context.Context, command string, o app.HTTPOptions,
+// serveBoard answers over HTTP until stop is called, and reads the nodes until ctx ends. live is the live backup of
+// the only node, or nil.
+func (o *serveOptions) serveBoard(ctx context.Context, command string, nodes []observed, live *monitor.Live,
 	log *slog.Logger) (stop func(), err error) {
+	var databases []board.Database
 	var sources []gate.Source
-	for _, n := range b.nodes {
+	for _, n := range nodes {
+		d := pageDatabase(&n.Common, n.probes, n.log)
+		d.Check = n.readForPage
+		databases = append(databases, d)
 		sources = append(sources, app.PageSource(&n.Common))
 	}
-	if stop, err = o.ServeHTTP(ctx, command, b.Handler(), log, sources...); err != nil {
+
+	b := board.New(ctx, o.refresh, databases)
+	b.Live = live
+	stop, err = o.ServeHTTP(ctx, command, b.Handler(), log, sources...)
+	if err != nil {
 		return nil, err
 	}
-	for _, n := range b.nodes {
-		go func() { // for each: one that hangs keeps no other from being read
-			for again := true; again; again = clock.Sleep(ctx, b.refresh) == nil {
-				release := b.turns[n.Label()].take()
-				b.Set(readSite(ctx, n))
-				release()
-			}
-		}()
-	}
+	b.Start(ctx)
 	return stop, nil
 }
 
-func readSite(ctx context.Context, n observed) monitor.Site {
-	begun := time.Now().UTC()
-	r, err := n.read(ctx)
+// readForPage is board.Database.Check.
+func (o observed) readForPage(ctx context.Context) nodecheck.Result {
+	reading := o.reading
+	reading.WithReach = true
+	r, err := o.readWith(ctx, reading)
 	if err != nil {
 		r.Verdict = monitor.UnreadableVerdict(err)
 	}
-	site := monitor.Site{Storage: r.Label, Read: begun, Verdict: r.Verdict, Status: r.Status}
-	return strictjson.WithLists(site).(monitor.Site)
+	return r
+}
+
+// pageDatabase returns the database of a command for the page, without a Check.
+func pageDatabase(c *app.Common, probes *timeout.Probes, log *slog.Logger) board.Database {
+	return board.Database{DB: c.DB, Label: c.Label(), Timeout: app.ShortPatience,
+		Open: func(ctx context.Context, where site.Address) (backend.Place, error) {
+			return c.OpenBriefly(ctx, where, probes, log)
+		},
+		ShownOptions: func(where site.Address) []string { return shownOptions(c, where) },
+		NextPrune:    func() (retention.Options, error) { return nextPrune(c) }}
+}
+
+// shownOptions returns the options that select a repository in a command on the page.
+func shownOptions(c *app.Common, where site.Address) []string {
+	// A directory is absolute, as the command is pasted in another one.
+	options := []string{"-r", cmp.Or(where.Local(), plain.WithoutPassword(where.String()))}
+	if where.Local() == "" && c.SSHCommand.Given {
+		options = append(options, "--ssh-command", c.ShownSSHCommand())
+	}
+	return options
+}
+
+// nextPrune returns what zodbrepl prune would keep now of the repository of a command; without a Keep if nothing says
+// what to keep.
+func nextPrune(c *app.Common) (retention.Options, error) {
+	r, err := c.DB.Retention()
+	if err != nil {
+		return retention.Options{}, err
+	}
+	o := pruneOptions{Common: *c}
+	o.DryRun = true
+	return o.policy(r)
 }

@@ -2,21 +2,18 @@ package main
 
 import (
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
 )
 
-func TestAReadingWaitsForTheOtherOneUnlessThatHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		readings, begun := make(turn, 1), time.Now()
-		time.AfterFunc(app.ShortPatience/2, readings.take())
-		readings.take() // it hangs
-		require.Equal(t, app.ShortPatience/2, time.Since(begun))
-		readings.take()()
-		require.Equal(t, app.ShortPatience/2+app.ShortPatience, time.Since(begun))
-	})
+func TestThePageShowsNoArgumentOfTheSSHCommand(t *testing.T) {
+	for command, want := range map[string]string{"sshpass -p hunter2 ssh": "SSH-COMMAND", "ssh": "ssh"} {
+		var c app.Common
+		c.SSHCommand.Given, c.SSHCommand.Text = true, command
+		options := shownOptions(&c, site.Parse("sftp://bms2/repo"))
+		require.Equal(t, []string{"-r", "sftp://bms2/repo", "--ssh-command", want}, options)
+	}
 }

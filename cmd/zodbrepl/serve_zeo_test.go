@@ -14,23 +14,7 @@ import (
 	"zodbrepl/incremental/blob"
 	"zodbrepl/restore/browse/graph/graphtest"
 	"zodbrepl/restore/restoretest"
-	"zodbrepl/restore/zeo"
 )
-
-func TestTheSectionForZopeHasAnAddressForAClient(t *testing.T) {
-	databases := []served{{serveOptions: &serveOptions{}}}
-	databases[0].ZEOStorage = "a$b\nc"
-	for listen, want := range map[*zeo.ListenOptions]string{
-		{Network: "tcp", Address: "[::1]:8101"}:   "[::1]:8101",
-		{Network: "tcp", Address: "0.0.0.0:8101"}: "127.0.0.1:8101",
-		{Network: "tcp", Address: "[::]:0"}:       "127.0.0.1:PORT",
-		{Network: "unix", Address: "/run/$HOME"}:  "/run/$$HOME",
-	} {
-		section := zopeConf(*listen, "", databases, nil)
-		require.Regexp(t, `(?m)^ +storage a\$\$b.+c$`, section)
-		require.Contains(t, section, " server "+want+"\n")
-	}
-}
 
 func TestTheSectionForZopeUnpacksACompressedDatabase(t *testing.T) {
 	for name, want := range map[string]bool{"plain.fs": false, "blobs-zlib.fs": true} {

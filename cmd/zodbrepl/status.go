@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
@@ -45,7 +46,7 @@ A terminal gets colours, unless the environment variable NO_COLOR is set.`,
 		Is:         app.ForEach,
 		SelectedBy: "data repository target",
 		Settings:   nodeSettings,
-		Options:    func() app.Options { return &statusOptions{nodeOptions: nodeOptions{withReach: true}} },
+		Options:    newStatusOptions,
 		Run:        statusAll,
 	}
 }
@@ -56,9 +57,13 @@ type statusOptions struct {
 	interval time.Duration
 }
 
+func newStatusOptions() app.Options {
+	return &statusOptions{nodeOptions: nodeOptions{reading: nodecheck.Options{WithReach: true}}}
+}
+
 func (o *statusOptions) Flags() []cli.Flag {
 	return o.WithPlace(append(o.nodeFlags(),
-		app.BoolFlag(&o.offline, "offline",
+		app.BoolFlag(&o.reading.Offline, "offline",
 			"read only the files of this host, so that an unreachable repository causes no delay"),
 		app.BoolFlag(&o.watch, "watch", "refresh the status until Ctrl-C"),
 		app.TimeFlag(&o.interval, "interval", 2*time.Second, "with --watch: refresh every `TIME`"),
@@ -70,7 +75,7 @@ func (o *statusOptions) validate() error {
 		return err
 	}
 	switch {
-	case o.offline && o.From != "":
+	case o.reading.Offline && o.From != "":
 		return fault.New(fault.Usage, "status: --offline reads no repository, --from reads %s", o.From).
 			Remedy("give one of the two")
 	case o.interval <= 0:
@@ -88,7 +93,7 @@ func statusAll(ctx context.Context, r *app.Request) error {
 	var databases []observed
 	var probes timeout.Probes
 	err := app.Collect(ctx, r, func(o *statusOptions, out *ui.Console) error {
-		o.mayAskBuckets = true // not with --json, which programs poll
+		o.reading.MayAskBuckets = true // not with --json, which programs poll
 		databases = append(databases, observed{&o.nodeOptions, &probes, out.Logger()})
 		return o.validate()
 	})
@@ -132,7 +137,7 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 			return err
 		}
 		for _, d := range databases {
-			d.mayAskBuckets = false
+			d.reading.MayAskBuckets = false
 		}
 		head := ui.Row{Label: time.Now().Format("15:04:05"), Text: fmt.Sprintf("every %s; Ctrl-C exits", o.interval)}
 		if t.Replace(append([]ui.Row{head}, rows...)); clock.Sleep(ctx, o.interval) != nil {
@@ -145,7 +150,7 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 // a database that cannot be read; without rows it is one of the options.
 func statusOf(ctx context.Context, databases []observed) ([]ui.Row, error) {
 	now := clock.Now(ctx)
-	all, errs := make([]render.Checked, len(databases)), make([]error, len(databases))
+	all, errs := make([]nodecheck.Result, len(databases)), make([]error, len(databases))
 	var reads sync.WaitGroup
 	for i, d := range databases {
 		reads.Go(func() { all[i], errs[i] = d.read(ctx) })
@@ -159,14 +164,14 @@ func statusOf(ctx context.Context, databases []observed) ([]ui.Row, error) {
 		unread = cmp.Or(unread, r.Err)
 	}
 	var rows []ui.Row
-	if !databases[0].offline {
+	if !databases[0].reading.Offline {
 		rows = render.FindingRows(all)
 	}
 	for _, r := range all {
 		switch {
 		case r.Status == nil:
 		case len(all) == 1:
-			rows = append(rows, render.NodeRows(*r.Status, !databases[0].offline, now)...)
+			rows = append(rows, render.NodeRows(*r.Status, !databases[0].reading.Offline, now)...)
 		default:
 			rows = append(rows, render.LineRows(r.Label, *r.Status, now)...)
 		}

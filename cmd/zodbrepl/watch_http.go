@@ -15,8 +15,9 @@ import (
 
 // health checks the options of the health endpoint before anything is done.
 func (o *watchOptions) health(ctx context.Context, log *slog.Logger) (*monitor.Health, error) {
+	d := pageDatabase(&o.Common, nil, log)
 	h := &monitor.Health{MaxLag: o.maxLag, MaxAge: o.maxQuiet, Storage: o.Label(),
-		Past: pastReader(ctx, &o.Common, nil, log, make(turn, 1)), Search: searchedRepository(&o.Common, nil, log)}
+		Past: d.PastReader(ctx), Search: d.OpenForSearch}
 	switch {
 	case h.MaxLag <= 0, h.MaxAge < 0:
 		return nil, fault.New(fault.Usage,

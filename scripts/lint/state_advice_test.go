@@ -29,7 +29,6 @@ var removeOtherFiles = []string{
 	"restore/surplus/surplus.go",              // saved transactions
 	"incremental/backend/lock.go",             // a lock
 	"incremental/repository/journals_left.go", // in a scratch copy
-	"cmd/zodbrepl/status_notes.go",            // recovery.key
 }
 
 func TestNobodyIsToldToRemoveARecordByHand(t *testing.T) {

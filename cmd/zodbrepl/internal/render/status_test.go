@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
@@ -26,7 +27,7 @@ func TestASupersededHostIsCalledTheFormerMaster(t *testing.T) {
 }
 
 func TestTheGravestFindingOfAllDatabasesComesFirst(t *testing.T) {
-	all := []Checked{{Label: "a"}, {Label: "b"}}
+	all := []nodecheck.Result{{Label: "a"}, {Label: "b"}}
 	all[0].Findings = []monitor.Finding{{Level: triage.Warning, Text: "old"}, {Level: triage.Unknown, Text: "slow"}}
 	all[1].Findings = []monitor.Finding{{Level: triage.Critical, Text: "damaged", Next: fault.Text("repair")}}
 	require.Equal(t, "CRITICAL   b: damaged\nnext       repair\nUNKNOWN    a: slow\nWARNING    a: old\n\n",

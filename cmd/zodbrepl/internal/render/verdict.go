@@ -3,31 +3,17 @@ package render
 import (
 	"slices"
 
+	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/finding/triage"
-	"zodbrepl/internal/fault"
-	"zodbrepl/restore/monitor"
 )
-
-// Checked is the result of check for one database.
-type Checked struct {
-	Storage string `json:"storage,omitempty"`
-	monitor.Verdict
-	// TakeOver: the preflight has found that a first backup on this host needs --adopt.
-	TakeOver bool `json:"needs_take_over,omitempty"`
-
-	Status *monitor.Status `json:"-"` // nil: it could not be read
-	Err    error           `json:"-"` // why
-	Label  string          `json:"-"` // the database in the metrics
-	Caveat Caveat          `json:"-"`
-}
 
 // levelColours are those of the levels of check.
 var levelColours = map[triage.Level]ui.Colour{triage.OK: ui.Green, triage.Warning: ui.Yellow,
 	triage.Critical: ui.Red, triage.Unknown: ui.Purple}
 
 // FindingRows are what check finds, the gravest first, each with its remedy.
-func FindingRows(all []Checked) (rows []ui.Row) {
+func FindingRows(all []nodecheck.Result) (rows []ui.Row) {
 	for _, level := range []triage.Level{triage.Critical, triage.Unknown, triage.Warning} {
 		for _, r := range all {
 			for _, f := range r.Findings {
@@ -55,17 +41,10 @@ func FindingRows(all []Checked) (rows []ui.Row) {
 	return slices.Concat(rows, caveats, []ui.Row{{}})
 }
 
-// Caveat is why a problem of a database may go unnoticed, or its next commit may get no backup. That depends on cron
-// and the monitoring system, which zodbrepl cannot see.
-type Caveat struct {
-	Text string // "": there is none
-	Next fault.Step
-}
-
 // caveatRows returns a note for each database whose problems may go unnoticed, with the step that ends this. If all
 // databases have the same note, it is shown once, without their names.
-func caveatRows(all []Checked) (rows []ui.Row) {
-	isShared := !slices.ContainsFunc(all, func(r Checked) bool { return r.Caveat.Text != all[0].Caveat.Text })
+func caveatRows(all []nodecheck.Result) (rows []ui.Row) {
+	isShared := !slices.ContainsFunc(all, func(r nodecheck.Result) bool { return r.Caveat.Text != all[0].Caveat.Text })
 	add := func(label, text string) {
 		if row := (ui.Row{Label: label, Text: text}); !slices.Contains(rows, row) {
 			rows = append(rows, row)

@@ -1,4 +1,4 @@
-package main
+package preflight
 
 import (
 	"context"
@@ -7,8 +7,8 @@ import (
 	"os"
 	"os/user"
 	"strings"
+	"time"
 
-	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/polkit"
 	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
@@ -17,18 +17,17 @@ import (
 
 // execFindings reports whether this user may start the units of the setting exec, if that is a plain systemctl start.
 // The setting matters only at a promotion, so no finding is worse than a warning.
-func execFindings(ctx context.Context, c *app.Common) (found []monitor.Finding) {
-	var command string
-	var acceptsHandover bool
-	_ = c.ReadSettings("exec", app.TextFlag(&command, "exec", "", "")) // promote and watch report an invalid setting
-	_ = c.ReadSettings("accept-handover", app.BoolFlag(&acceptsHandover, "accept-handover", ""))
-	units := polkit.UnitsStartedBy(command)
+func execFindings(ctx context.Context, o Options, limit time.Duration) (found []monitor.Finding) {
+	units := polkit.UnitsStartedBy(o.Exec)
 	if len(units) == 0 || !polkit.IsAsked() {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, 2*app.ShortPatience)
-	defer cancel()
+	if limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
 	account := sudoersName()
 	for _, unit := range units {
 		finding := monitor.Finding{Level: triage.Warning}
@@ -39,10 +38,10 @@ func execFindings(ctx context.Context, c *app.Common) (found []monitor.Finding) 
 		case !errors.Is(err, polkit.ErrDenied):
 			finding.Text = fmt.Sprintf("exec: cannot determine whether %s may start %s: %s", account, unit, err)
 			finding.Next = fault.Text("check that the unit exists, and that D-Bus and polkit are running")
-		case acceptsHandover:
+		case o.AcceptsHandover:
 			finding.Text = fmt.Sprintf("exec would be denied: %s may not start %s, so a handover to this host would "+
 				"start no ZEO server", account, unit)
-			finding.Next = fault.Text(execRemedy(account, command))
+			finding.Next = fault.Text(execRemedy(account, o.Exec))
 		default: // only promote runs the command, and a site may always promote as root
 			finding.Level = triage.OK
 			finding.Text = fmt.Sprintf("exec needs root: %s may not start %s, so run promote as root", account, unit)

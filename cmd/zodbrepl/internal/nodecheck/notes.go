@@ -1,11 +1,10 @@
-package main
+package nodecheck
 
 import (
 	"context"
 	"slices"
 	"strings"
 
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/coverage"
 	"zodbrepl/incremental/copies/siterecord"
 	"zodbrepl/internal/fault"
@@ -26,17 +25,18 @@ func savedNotes(data string) (notes []coverage.Note) {
 	return notes
 }
 
-// siteNotes returns the notes about a master's settings. They need no request to a target.
-func (o observed) siteNotes(ctx context.Context, s monitor.Status, st node.State) (notes []coverage.Note) {
-	if st.Role == node.Standby || o.DB.Configured.Data == "" {
+// retentionNotes returns a note for each target that a master prunes by the retention of a former master. It sends no
+// request to a target.
+func (n Node) retentionNotes(ctx context.Context, s monitor.Status, st node.State) (notes []coverage.Note) {
+	if st.Role == node.Standby || n.DB.Configured.Data == "" {
 		return nil
 	}
 
-	repo := backend.Dir(o.DB.Repository.Local())
-	if repo == "" || len(s.Copies) == 0 || s.Copies[0].Problem != "" { // the directory may be unresponsive
-		return notes
+	repo := n.readableRepository(s)
+	if repo == "" {
+		return nil
 	}
-	for _, target := range o.DB.Targets {
+	for _, target := range n.DB.Targets {
 		var settings []string
 		for _, rule := range siterecord.Rules(siterecord.Inherited(ctx, repo, target.Name)) {
 			settings = append(settings, rule.Name+": "+rule.Value)

@@ -1,4 +1,4 @@
-package main
+package nodecheck
 
 import (
 	"cmp"
@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/finding/triage"
@@ -20,22 +19,20 @@ import (
 	"zodbrepl/restore/node"
 )
 
-// zeoConfFindings compares a database with the zeo.conf or zope.conf from which init has written the configuration.
+// ZEOConfFindings compares a database with the zeo.conf or zope.conf from which init has written the configuration.
 // If the two differ, the backups of an abandoned file succeed while the commits of the site have none.
-func zeoConfFindings(ctx context.Context, c *app.Common) []monitor.Finding {
-	if c.File == nil || c.Data == "" {
-		return nil
-	}
-	file, err := c.File.Read()
-	if err != nil || file.SiteConfig == "" { // the command, or the service, reports the error
+func (n Node) ZEOConfFindings(ctx context.Context) []monitor.Finding {
+	file := n.Config.File
+	if file.SiteConfig == "" || n.DB.Data == "" {
 		return nil
 	}
 
 	z := zeoComparison{path: file.SiteConfig, config: site.Absolute(file.Path)}
 	for _, s := range file.Storages {
-		db := site.Settings{Name: s.Name, Data: app.First(s, "data")}
-		if s.Name == c.Storage {
-			db.Data, db.Blobs = site.Absolute(c.Data), c.Blobs
+		db := site.Settings{Name: s.Name, Data: cmp.Or(s.Settings["data"].Values...)}
+		if s.Name == n.DB.Name {
+			db.Data = site.Absolute(n.DB.Data)
+			db.Blobs = n.DB.Blobs
 			z.own = db
 		}
 		z.all = append(z.all, db)
@@ -44,12 +41,13 @@ func zeoConfFindings(ctx context.Context, c *app.Common) []monitor.Finding {
 		return nil
 	}
 
-	found, err := timeout.Get(ctx, app.Briefly(z.path), z.compare, nil)
-	st, _, _ := node.ReadState(ctx, c.Data) // the status reports an error
+	found, err := timeout.Get(ctx, n.diskLimit(z.path), z.compare, nil)
+	st, _, _ := node.ReadState(ctx, n.DB.Data) // the status reports an error
 	switch {
 	case st.Role == node.Standby: // no server runs here, and its zeo.conf may be written only for a promotion
 		for i := range found {
-			found[i].Level, found[i].Next = triage.Warning, fault.Text("make the two files agree before a promotion")
+			found[i].Level = triage.Warning
+			found[i].Next = fault.Text("make the two files agree before a promotion")
 		}
 	case err != nil:
 		found = []monitor.Finding{{Level: triage.Warning,

@@ -1,10 +1,9 @@
-package main
+package nodecheck
 
 import (
 	"context"
 	"fmt"
 
-	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/incremental/finding/triage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/timeout"
@@ -13,13 +12,13 @@ import (
 )
 
 // recoveryKeyFindings warns of a recovery.key that would be lost with the master. init removes it when it sees a copy.
-func (o observed) recoveryKeyFindings(ctx context.Context, s monitor.Status) []monitor.Finding {
-	if s.Role == "" || s.Role == string(node.Standby) || o.DB.Configured.Data == "" {
+func (n Node) recoveryKeyFindings(ctx context.Context, s monitor.Status) []monitor.Finding {
+	if s.Role == "" || s.Role == string(node.Standby) || n.DB.Configured.Data == "" {
 		return nil
 	}
-	confirm := o.initStep("--key", "COPY")
-	found, err := timeout.Get(ctx, app.Briefly("the keys"), func() ([]monitor.Finding, error) {
-		path, target := o.DB.SpareRecoveryKey()
+	confirm := n.initStep("--key", "COPY")
+	found, err := timeout.Get(ctx, n.diskLimit("the keys"), func() ([]monitor.Finding, error) {
+		path, target := n.DB.SpareRecoveryKey()
 		if path == "" {
 			return nil, nil
 		}

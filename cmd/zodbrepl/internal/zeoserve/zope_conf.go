@@ -1,35 +1,23 @@
-package main
+package zeoserve
 
 import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
-	"log/slog"
 	"net"
 	"slices"
 	"strings"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/zeo"
 )
 
-// printZopeConf prints a section as a message of the level info, so never among results or JSON log lines.
-func printZopeConf(ctx context.Context, out *ui.Console, log *slog.Logger, section string) {
-	if out.LogFormat == "json" {
-		log.Info("to run Zope on this server, edit its zope.conf", "next", section)
-	} else if log.Enabled(ctx, slog.LevelInfo) {
-		_, _ = io.WriteString(out.Stderr, section)
-	}
-}
-
 // zopeConf returns the part of zope.conf with which Zope runs on the served databases. Zope writes at its start, at a
 // login and for each new image scale, so a DemoStorage around each client takes the changes. isCompressed
 // has the ZEO storage names of the databases that need zc.zlibstorage.
-func zopeConf(listen zeo.ListenOptions, certificate string, databases []served, isCompressed map[string]bool) string {
+func zopeConf(listen zeo.ListenOptions, certificate string, databases []Database, isCompressed map[string]bool) string {
 	w := &strings.Builder{}
 	fmt.Fprintln(w, "# To run Zope or Plone on this server, put this into zope.conf in place of its databases.")
 	fmt.Fprintln(w, "# Logins, edits, uploads and image scales last until Zope stops.")
@@ -38,13 +26,13 @@ func zopeConf(listen zeo.ListenOptions, certificate string, databases []served, 
 		fmt.Fprintln(w, "#", note)
 	}
 	fmt.Fprintln(w, "%import ZEO")
-	if slices.ContainsFunc(databases, func(d served) bool { return isCompressed[d.ZEOStorage] }) {
+	if slices.ContainsFunc(databases, func(d Database) bool { return isCompressed[d.StorageName] }) {
 		fmt.Fprintln(w, "%import zc.zlibstorage")
 	}
 
 	root := rootDatabase(databases)
 	for i, d := range databases {
-		name := confValue(cmp.Or(d.Storage, "main"))
+		name := confValue(cmp.Or(d.DB.Name, "main"))
 		plain.Fprintf(w, "<zodb_db %s>\n", name)
 		if len(databases) > 1 {
 			fmt.Fprintln(w, "  # The name and the mount point must be those in the site's own zope.conf.")
@@ -56,15 +44,15 @@ func zopeConf(listen zeo.ListenOptions, certificate string, databases []served, 
 		}
 
 		fmt.Fprintln(w, "  <demostorage>")
-		if isCompressed[d.ZEOStorage] {
+		if isCompressed[d.StorageName] {
 			fmt.Fprintln(w, "    <zlibstorage base>")
 		}
-		plain.Fprintf(w, clientSection, confValue(address), confValue(d.ZEOStorage), name)
+		plain.Fprintf(w, clientSection, confValue(address), confValue(d.StorageName), name)
 		if listen.TLS != nil {
 			plain.Fprintf(w, sslSection, confValue(site.Absolute(certificate)))
 		}
 		fmt.Fprintln(w, "    </clientstorage>")
-		if isCompressed[d.ZEOStorage] {
+		if isCompressed[d.StorageName] {
 			fmt.Fprintln(w, "    </zlibstorage>")
 		}
 		fmt.Fprint(w, "  </demostorage>\n</zodb_db>\n")
@@ -111,11 +99,11 @@ func clientAddress(listen zeo.ListenOptions) (address, note string) {
 
 // rootDatabase returns the index of the database that is mounted at /. Only the site's zope.conf has the mount points,
 // so this follows the usual names: main in Zope, and 1 in ZEO.
-func rootDatabase(databases []served) int {
-	if i := slices.IndexFunc(databases, func(d served) bool { return d.Storage == "main" }); i >= 0 {
+func rootDatabase(databases []Database) int {
+	if i := slices.IndexFunc(databases, func(d Database) bool { return d.DB.Name == "main" }); i >= 0 {
 		return i
 	}
-	return max(0, slices.IndexFunc(databases, func(d served) bool { return d.ZEOStorage == "1" }))
+	return max(0, slices.IndexFunc(databases, func(d Database) bool { return d.StorageName == "1" }))
 }
 
 // sampledRecords is how many records usesZlibStorage reads. zc.zlibstorage leaves only small ones uncompressed.
