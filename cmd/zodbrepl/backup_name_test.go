@@ -27,7 +27,7 @@ func TestANameWaitsForTheLocksOfOtherRuns(t *testing.T) {
 		lock, err := backend.LockFile(t.Context(), path, "a test")
 		require.NoError(t, err)
 		require.Equal(t, 75, backUp("--name", name, "--timeout", "1ms"), name)
-		time.AfterFunc(2*namePause, func() { lock.Close() })
+		time.AfterFunc(200*time.Millisecond, func() { lock.Close() })
 		require.Zero(t, backUp("--name", name, "--timeout", "10m"), name)
 		names, err := repository.ReadNames(t.Context(), target)
 		require.NoError(t, err)

@@ -12,9 +12,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/round"
 	"zodbrepl/cmd/zodbrepl/internal/service"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -146,17 +148,25 @@ func runHandover(ctx context.Context, o *handoverOptions, out *ui.Console) (any,
 			return release, app.Keeping(err, "nothing was handed over")
 		},
 		Standby: o.standby, Wait: o.wait, DryRun: o.DryRun, Version: version, Log: log}
-	last := transport.ContinueOptions{Repository: dir, Data: o.Data, Connect: to, Patches: o.patches}
+	last := round.Options{DB: o.DB, State: st, Connect: to, Console: round.LogOnly(log), Patches: o.patches,
+		Backup: incremental.BackupOptions{Blobs: blobs, Version: version}}
+	last.DB.Targets = nil
 	if !site.IsSamePath(repo, where.Local()) {
-		last.Targets = []string{where.String()}
+		last.DB.Targets = []site.Address{where}
 		h.Ship = func(ctx context.Context) error {
 			_, err := transport.Ship(ctx, transport.ShipOptions{Repository: backend.Dir(repo),
-				Targets: last.Targets, Connect: to, Blobs: blobs.Directory, Log: log,
+				Targets: []string{where.String()}, Connect: to, Blobs: blobs.Directory, Log: log,
 				Patches: o.patches, RefusePlain: o.RefusePlainText(where)})
 			return app.Keeping(err, "nothing was handed over; the repository is unchanged")
 		}
 	}
-	h.Patches = last.MayPatch
+	h.BackUp = func(ctx context.Context) (incremental.BackupResult, error) {
+		m, err := round.New(ctx, last)
+		if err != nil {
+			return incremental.BackupResult{}, err
+		}
+		return m.BackUp(ctx)
+	}
 	do := handover.Run
 	if o.cancel {
 		do = handover.Cancel

@@ -3,16 +3,12 @@ package main
 import (
 	"context"
 	"errors"
-	"io/fs"
-	"syscall"
 
-	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/datafs"
 	"zodbrepl/cmd/zodbrepl/internal/rollback"
-	"zodbrepl/cmd/zodbrepl/internal/service"
+	"zodbrepl/cmd/zodbrepl/internal/round"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
-	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/crashpoint"
@@ -21,52 +17,25 @@ import (
 	"zodbrepl/transport/live"
 )
 
-// stopBackups makes the service or a live backup save the last commits, and keeps every backup from starting until
-// resume is called.
-func stopBackups(ctx context.Context, data string, repo backend.Dir, command string) (resume func(), err error) {
-	resumeService, err := service.Pause(ctx, data, command)
-	if err != nil {
-		return nil, err
-	}
-	release, err := live.StepAside(ctx, repo)
-	if isUnwritable(err) { // then no backup runs there either
-		return resumeService, nil
-	}
-	if err != nil {
-		resumeService()
-		return nil, app.Keeping(err, "nothing was changed")
-	}
-	return func() {
-		release()
-		resumeService()
-	}, nil
-}
-
-// isUnwritable reports whether an error is that of a full or read-only directory.
-func isUnwritable(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) ||
-		errors.Is(err, fs.ErrPermission)
-}
-
 // saveLastCommits backs up Data.fs. unsaved is a failure after which the recovery goes on: a damaged or outdated
 // Data.fs, or an import that has filled the repository, is a reason to recover. No commit that is in no backup is
 // replaced without --discard.
 func (p *inPlace) saveLastCommits(ctx context.Context) (unsaved, err error) {
-	var doc backupDocument
+	var doc round.Result
 	switch {
 	case p.isLost(), p.stale != nil && !p.stale.hasOwnCommits:
 		return nil, nil
 	case p.stale != nil: // no target would take it
-		_, err = p.backup.increment(ctx, p.backup.base)
+		_, err = p.backup.BackUp(ctx)
 	default:
-		doc, err = p.backup.backUpAndShip(ctx, incremental.DueFull{})
+		doc, err = p.backup.BackUpAndShip(ctx)
 	}
 
 	switch {
 	case err == nil:
 		return nil, nil
 	case ctx.Err() != nil, errors.Is(err, fault.Refused):
-	case doc.hasFailedToShip:
+	case doc.HasFailedToShip:
 		p.out.Logger().Warn("the last commits are in the repository, but not in every target", "err", err)
 		return nil, nil
 	case p.wasInterrupted && errors.Is(err, repository.ErrWentBack):
@@ -84,7 +53,7 @@ func withUnsaved(refusal, unsaved error) error {
 		return refusal
 	}
 	discard := fault.Run("recover", "--discard")
-	if isUnwritable(unsaved) {
+	if fault.IsUnwritable(unsaved) {
 		return fault.New(nil, "").Because(refusal).
 			Remedy("to lose the undone transactions, or after you have copied Data.fs to another disk: %s\n"+
 				"to keep them in the backups, give the repository free space and write access, and run this command "+
@@ -124,7 +93,7 @@ func (p *inPlace) settle(ctx context.Context, isRollback bool) error {
 	if p.stale == nil && (isPending || !r.HasUnsaved && p.lastSaved(ctx) == last) { // an earlier run has come here
 		return nil
 	}
-	r.NeedsFull = p.stale != nil || r.HasUnsaved && transport.FindAhead(ctx, p.backup.site) != nil
+	r.NeedsFull = p.stale != nil || r.HasUnsaved && transport.FindAhead(ctx, p.backup.ContinueOptions(ctx)) != nil
 	if err := r.Write(p.output); err != nil {
 		return err
 	}
@@ -184,9 +153,9 @@ func (p *inPlace) record(ctx context.Context, doc inPlaceDocument) error {
 			return fault.New(nil, "%s is recovered", p.output).Because(err).Keeping("no backup was removed")
 		}
 	}
-	b.expectsFull = b.expectsFull || doc.IsRollback
+	b.ExpectsFull = b.ExpectsFull || doc.IsRollback
 
-	backup, err := b.backUpAndShip(ctx, incremental.DueFull{})
+	backup, err := b.BackUpAndShip(ctx)
 	p.isDone = err == nil || !live.IsFinal(err) && ctx.Err() == nil
 	switch {
 	case err == nil:
@@ -195,9 +164,9 @@ func (p *inPlace) record(ctx context.Context, doc inPlaceDocument) error {
 		return fault.New(nil, "%s is recovered, but its backup has failed", p.output).Because(err).
 			Keeping("the earlier backups are unchanged").
 			Remedy("keep ZEO stopped, fix the cause, and run this command again\n%s", fault.NextStep(err))
-	case backup.hasFailedToShip:
+	case backup.HasFailedToShip:
 		return fault.New(nil, "%s is recovered, but its backup has not reached every target", p.output).Because(err).
-			Keeping("the recovery is recorded in %s; the next backup ships it", b.base.Repository).
+			Keeping("the recovery is recorded in %s; the next backup ships it", b.Repository).
 			Remedy("start ZEO\n%s", fault.NextStep(err))
 	}
 	return fault.New(nil, "%s is recovered, but its backup has failed", p.output).Because(err).

@@ -18,7 +18,7 @@ import (
 // takeOverIntent continues an interrupted run, unless the site has gone on without the rollback. With the same --at it
 // takes the recovery point too: that run alone knows what "2 hours ago" or before:latest meant.
 func (p *inPlace) takeOverIntent(ctx context.Context) {
-	n, ok, err := rollback.ReadIntent(ctx, p.output, p.backup.base.Repository)
+	n, ok, err := rollback.ReadIntent(ctx, p.output, p.backup.Repository)
 	if errors.Is(err, fault.Corrupt) {
 		p.out.Logger().Warn("the record of an interrupted recovery is not used", "err", err)
 	}
@@ -33,7 +33,7 @@ func (p *inPlace) takeOverIntent(ctx context.Context) {
 	isSameCommand := n.Exact != "" && n.Given == p.at
 	if datafs.LastWork(ctx, p.output) > n.Horizon {
 		p.isInUse = isSameCommand && (rollback.ReadPending(ctx, p.output).IsUnrecorded() ||
-			n.After == p.backup.ownLog(ctx).Hint().Head.Name && p.backup.isRolledBack(ctx))
+			n.After == p.ownLog(ctx).Hint().Head.Name && p.backup.IsRolledBack(ctx))
 		if !p.isInUse {
 			return
 		}
@@ -95,7 +95,7 @@ func (p *inPlace) withdraw(ctx context.Context) {
 	if p.unlock == nil || !p.hasIntent {
 		return
 	}
-	if err := rollback.RemoveIntent(ctx, p.output, p.backup.base.Repository); err != nil {
+	if err := rollback.RemoveIntent(ctx, p.output, p.backup.Repository); err != nil {
 		p.out.Logger().Warn("cannot remove the record of this recovery; it lapses with the next commit", "data",
 			p.output, "err", err)
 	}

@@ -71,7 +71,7 @@ func (p *inPlace) refuseEmptyLatest(ctx context.Context) error {
 		"a promotion or a recovery", p.output).Keeping("Data.fs is unchanged")
 	if isPacked {
 		var err error
-		if work, err = restore.LastWork(ctx, p.backup.base.Repository); err != nil {
+		if work, err = restore.LastWork(ctx, p.backup.Repository); err != nil {
 			return refusal.Remedy("give the recovery point as a time, a name or a tid")
 		}
 	}
@@ -127,7 +127,7 @@ func (p *inPlace) locateUnsaved(ctx context.Context) (res restore.RecoverResult,
 		return res, false
 	}
 
-	res, _ = restore.Recover(ctx, restore.RecoverOptions{Source: p.backup.base.Repository, Output: p.output,
+	res, _ = restore.Recover(ctx, restore.RecoverOptions{Source: p.backup.Repository, Output: p.output,
 		DryRun: true, Blobs: restore.BlobOptions{None: true}}) // the chain that the next backup continues, if usable
 	res.At, res.LastTID, res.LastTime, res.IsLastRead = at, end.TID, end.TID.Time(), true
 	res.Size, res.Transactions, res.Newest = end.End(), res.Transactions+count, end.TID == last
@@ -173,7 +173,7 @@ func endsWithPackedEmpty(ctx context.Context, data string) (isPacked bool) {
 
 // lastSaved returns the newest transaction of the repository; 0 if that is not known.
 func (p *inPlace) lastSaved(ctx context.Context) filestorage.TID {
-	newest, err := catalog.Locate(ctx, p.backup.base.Repository, catalog.Moment{})
+	newest, err := catalog.Locate(ctx, p.backup.Repository, catalog.Moment{})
 	if err != nil {
 		return 0
 	}
@@ -188,7 +188,7 @@ func (p *inPlace) hasSaved(ctx context.Context) bool {
 
 // replaceLostRepository selects the newest target, as --if-missing does, if the repository was lost with Data.fs.
 func (p *inPlace) replaceLostRepository(ctx context.Context) error {
-	own := p.backup.ownLog(ctx)
+	own := p.ownLog(ctx)
 	if !p.isLost() || !p.point.Latest || p.IsRepositoryTyped || own.Err != nil || len(own.Epochs) > 0 {
 		return nil
 	}
@@ -220,7 +220,7 @@ func (p *inPlace) replaceLostRepository(ctx context.Context) error {
 // refuseOtherMaster refuses a source whose newest epoch another host writes. Without Data.fs, no backup has asked
 // that, and a standby that has lost its disk has lost the record of its role too.
 func (p *inPlace) refuseOtherMaster(ctx context.Context, source backend.Source) error {
-	if !p.isLost() || p.backup.site.Promoted > 0 {
+	if !p.isLost() || p.backup.ContinueOptions(ctx).Promoted > 0 {
 		return nil
 	}
 	log := repository.ReadLog(source)

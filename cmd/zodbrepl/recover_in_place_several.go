@@ -35,8 +35,7 @@ func runSeveralInPlace(ctx context.Context, r *app.Request) error {
 		err = app.EachWithResult(func(ctx context.Context, o *recoverOptions, out *ui.Console) (any, error) {
 			p := all[slices.IndexFunc(all, func(p *inPlace) bool { return p.recoverOptions == o })]
 			p.out = out
-			p.backup.out = out
-			p.backup.base.Log = out.Logger()
+			p.backup.SetConsole(roundConsole{out})
 			return p.run(ctx)
 		})(ctx, r)
 	}

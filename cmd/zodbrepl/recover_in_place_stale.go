@@ -35,7 +35,7 @@ func (p *inPlace) examineTargets(ctx context.Context) error {
 		if p.DryRun || p.isRehearsal {
 			return nil
 		}
-		if err := p.continueTarget(ctx, *ahead, false); !isUnwritable(err) {
+		if err := p.continueTarget(ctx, *ahead, false); !fault.IsUnwritable(err) {
 			return err
 		}
 		return nil // the backup fails in the same way, and the recovery goes on
@@ -57,7 +57,7 @@ func (p *inPlace) examineTargets(ctx context.Context) error {
 
 // findAhead passes over a journal whose commits a rollback has given up.
 func (p *inPlace) findAhead(ctx context.Context) *transport.Ahead {
-	o := p.backup.site
+	o := p.backup.ContinueOptions(ctx)
 	o.Log = p.out.Logger()
 	ahead := transport.FindAhead(ctx, o)
 	if ahead != nil && ahead.IsOnlyJournal && (p.intent.HasUnsaved || rollback.ReadPending(ctx, p.output) != nil) {
@@ -82,7 +82,7 @@ func (p *inPlace) refuseTwoHistories(own filestorage.TID) error {
 func (p *inPlace) isOfStaleRepository(res restore.RecoverResult) bool {
 	isExact := p.point.Name != "" || p.point.TID == res.LastTID
 	return p.stale != nil && !isExact && res.LastTID < p.stale.Last &&
-		res.Repository == p.backup.base.Repository.String()
+		res.Repository == p.backup.Repository.String()
 }
 
 // locateInTargetAhead makes that target the source. It returns own if the target has pruned the recovery point.
@@ -115,7 +115,7 @@ func (p *inPlace) reasonToKeep(ctx context.Context, planned restore.RecoverResul
 	switch last := datafs.LastWork(ctx, p.output); {
 	case last > p.stale.Last:
 		return "it has the commits that were made since this host went back to an older state"
-	case last > p.lastSaved(ctx) && planned.Repository == p.backup.base.Repository.String():
+	case last > p.lastSaved(ctx) && planned.Repository == p.backup.Repository.String():
 		return "its last commits are not in the repository, and were not compared with the target"
 	}
 	return ""
@@ -123,7 +123,7 @@ func (p *inPlace) reasonToKeep(ctx context.Context, planned restore.RecoverResul
 
 // continueTarget lets the repository continue the log of a target that is ahead.
 func (p *inPlace) continueTarget(ctx context.Context, ahead transport.Ahead, isRollback bool) error {
-	o := p.backup.site
+	o := p.backup.ContinueOptions(ctx)
 	o.Log, o.Replaced = p.out.Logger(), isRollback
 	aside, err := ahead.Continue(ctx, o)
 	if err != nil {
@@ -135,7 +135,7 @@ func (p *inPlace) continueTarget(ctx context.Context, ahead transport.Ahead, isR
 		o.Log.Warn("the repository had another history than a target: its backups were set aside", "directory",
 			o.Repository.Path(aside), "target", transport.TargetName(ahead.Target))
 	}
-	p.backup.expectsFull = true
+	p.backup.ExpectsFull = true
 	crashpoint.At(ctx, "history continued")
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/roster"
 	"zodbrepl/incremental/history"
@@ -14,25 +15,25 @@ import (
 )
 
 // ownLog returns the log of the repository. The backup reports why it cannot be read.
-func (b *backup) ownLog(ctx context.Context) history.Sight {
-	return repository.ReadLog(b.base.Repository).Sight(ctx, history.Line{}, history.Hint{})
+func (p *inPlace) ownLog(ctx context.Context) history.Sight {
+	return repository.ReadLog(p.backup.Repository).Sight(ctx, history.Line{}, history.Hint{})
 }
 
 // standbyHosts returns the hosts of the standbys that report to the repository or to a target that can be read.
-func (b *backup) standbyHosts(ctx context.Context) (hosts []string) {
+func (p *inPlace) standbyHosts(ctx context.Context) (hosts []string) {
 	var mu sync.Mutex
 	var all []repository.StandbyStatus
-	read := func(p backend.Place) error {
-		statuses, _, err := repository.ReadStandbyStatuses(ctx, p)
+	read := func(place backend.Place) error {
+		statuses, _, err := repository.ReadStandbyStatuses(ctx, place)
 		mu.Lock()
 		defer mu.Unlock()
 		all = append(all, statuses...)
 		return err
 	}
-	_ = read(b.base.Repository) // the backup has just used it
-	b.inEachTarget("cannot list the standbys", read)
+	_ = read(p.backup.Repository) // the backup has just used it
+	p.inEachTarget("cannot list the standbys", read)
 
-	log, head := repository.ReadLog(b.base.Repository), b.ownLog(ctx).Hint().Head
+	log, head := repository.ReadLog(p.backup.Repository), p.ownLog(ctx).Hint().Head
 	facts := roster.Facts{Promotions: roster.Promotions(ctx, log, head, all), Reports: roster.ReportsOf(all...)}
 	for _, s := range facts.Current(all) {
 		if s.IsStandby() {
@@ -44,13 +45,13 @@ func (b *backup) standbyHosts(ctx context.Context) (hosts []string) {
 }
 
 // inEachTarget calls do for all targets at once, with a short timeout, and logs each failure as information.
-func (b *backup) inEachTarget(failed string, do func(backend.Place) error) {
-	to := b.to
+func (p *inPlace) inEachTarget(failed string, do func(backend.Place) error) {
+	to := p.backup.Connect
 	to.Timeout = app.ShortPatience
 	to.MayBegin = false
 
 	var all sync.WaitGroup
-	for _, where := range b.targets {
+	for _, where := range site.Texts(p.backup.DB.Targets) {
 		all.Go(func() {
 			place, err := transport.Open(where, to)
 			if err == nil {
@@ -58,7 +59,7 @@ func (b *backup) inEachTarget(failed string, do func(backend.Place) error) {
 				err = do(place)
 			}
 			if err != nil {
-				b.base.Log.Info(failed, "target", transport.TargetName(where), "err", err)
+				p.out.Logger().Info(failed, "target", transport.TargetName(where), "err", err)
 			}
 		})
 	}

@@ -11,15 +11,13 @@ import (
 	"runtime"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/auditor"
 	"zodbrepl/cmd/zodbrepl/internal/journald"
 	"zodbrepl/cmd/zodbrepl/internal/recovery"
+	"zodbrepl/cmd/zodbrepl/internal/round"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/verify"
@@ -28,7 +26,6 @@ import (
 	"zodbrepl/internal/notify/hook"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore"
-	"zodbrepl/restore/node"
 	"zodbrepl/transport"
 )
 
@@ -136,126 +133,24 @@ func (r *repozo) tell(format string, args ...any) {
 }
 
 func (r *repozo) makeBackup(ctx context.Context) error {
-	if err := transport.RefuseTarget(ctx, r.dir, r.file, ""); err != nil {
-		return err
-	}
-	o := incremental.BackupOptions{
-		Data: r.file, Repository: r.dir, Full: r.full, Deep: !r.quick, Codec: "none", KillOld: r.killOld,
-		Version: version, Log: r.log,
-		Blobs: incremental.BlobOptions{Directory: r.blobs, None: r.noBlobs},
-	}
 	paths := r.paths().DB
-	db := site.Database{Settings: site.Settings{Repository: paths.Repository}, Site: paths.Site}
-	if r.killOld {
-		o.Veto = func(ctx context.Context, goes func(string) bool, last history.Name) error {
-			v := survivorsOf(ctx, db, db.Repository, nil)
-			v.pruned = db.Repository
-			v.place = r.dir
-			v.to = transport.Options{Log: r.log}
-			return v.veto(ctx, goes, last)
-		}
-	}
+	db := site.Database{Settings: site.Settings{Data: r.file, Repository: paths.Repository}, Site: paths.Site}
+	o := round.Options{DB: db, Connect: transport.Options{Log: r.log}, Console: round.LogOnly(r.log)}
+	o.Backup = incremental.BackupOptions{Full: r.full, Deep: !r.quick, Codec: "none", KillOld: r.killOld,
+		Blobs: incremental.BlobOptions{Directory: r.blobs, None: r.noBlobs}, Version: version}
 	if r.gzip {
-		o.Codec = "gzip"
+		o.Backup.Codec = "gzip"
 	}
-	a := &auditor.Runner{DB: db, Repo: r.dir, Data: r.file, Blobs: r.blobs, To: transport.Options{Log: r.log}}
-	heals := func(err error) bool { // a full in the place of a lost entry would diverge from the targets
-		if err != nil {
-			a.BackedUp(ctx, err)
-		}
-		if !auditor.MayBeDamage(err) {
-			return false
-		}
-		targets, _ := db.Copies(ctx, site.Remembered)
-		return len(targets) > 0 && a.Turn(ctx)
-	}
-	// A ship of this host may send patches.
-	o, err := transport.Prepare(ctx, transport.ContinueOptions{Repository: r.dir, Data: o.Data}, o)
-	if err != nil {
-		return err
-	}
-	damaged := error(nil)
-	if !r.full && !r.quick {
-		// Without -Q, the real repozo reads the repository too, and makes a full if it differs from Data.fs.
-		if damaged = r.newestChainIsGood(ctx); heals(damaged) {
-			damaged = r.newestChainIsGood(ctx)
-		}
-		if damaged != nil && !newFullHelps(damaged) {
-			return damaged
-		}
-		o.Full = damaged != nil
-	}
-	res, err := node.Backup(ctx, o)
-	if heals(err) {
-		res, err = node.Backup(ctx, o)
-	}
-	if err != nil && !o.Full && newFullHelps(err) && !r.isAboutData(err) {
-		// A cron line cannot ask for a full. Without a full there would be no backup any more.
-		damaged, o.Full = err, true
-		if res, err = node.Backup(ctx, o); err != nil {
-			return errors.Join(damaged, err)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	a.BackedUp(ctx, nil)
-	defer a.Turn(ctx)
-	switch {
-	case damaged != nil:
-		r.log.Warn("a new full backup was made, because the newest chain cannot be used", "increment", res.File, "err",
-			damaged)
-	default:
-		tellFull(r.log, res)
-	}
-	if res.LeftOut != nil { // the real repozo exits with code 0, and scripts rely on that
-		r.log.Warn("blobs are left out; give the blob directory with --blobs, or --no-blobs if another tool backs "+
-			"them up", "err", res.LeftOut)
-	}
-	if r.verbose {
-		printBackup(r.stderr, res)
-	}
-	return res.Damage
-}
 
-// newFullHelps reports whether err is about stored increments, so that only a new full makes backups possible again.
-func newFullHelps(err error) bool {
-	if errors.Is(err, fault.Refused) || errors.Is(err, fault.Diverged) || errors.Is(err, fault.Busy) ||
-		errors.Is(err, context.Canceled) {
-		return false
-	}
-	return fault.IsUnusable(err)
-}
-
-// isAboutData reports whether err is about damage in Data.fs.
-func (r *repozo) isAboutData(err error) bool {
-	var corrupt *filestorage.CorruptError
-	return errors.As(err, &corrupt) && corrupt.File == r.file
-}
-
-// newestChainIsGood reads the stored increments of the newest chain. Those with an entry need no decompression.
-func (r *repozo) newestChainIsGood(ctx context.Context) error {
-	c, err := catalog.Read(ctx, r.dir, catalog.Options{Skim: true})
-	if err != nil || len(c.Chains) == 0 {
-		return err
-	}
-	newest := c.Newest()
-	for _, p := range newest.Problems {
-		if newFullHelps(p) {
-			return p
+	return round.RunRepozo(ctx, o, func(res incremental.BackupResult) {
+		if res.LeftOut != nil { // the real repozo exits with code 0, and scripts rely on that
+			r.log.Warn("blobs are left out; give the blob directory with --blobs, or --no-blobs if another tool backs "+
+				"them up", "err", res.LeftOut)
 		}
-	}
-	for _, inc := range newest.Increments {
-		if inc.Entry != nil {
-			err = inc.VerifyStored(ctx, r.dir)
-		} else {
-			err = c.Repo.Copy(ctx, inc, io.Discard)
+		if r.verbose {
+			printBackup(r.stderr, res)
 		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	})
 }
 
 func (r *repozo) makeData(ctx context.Context) error {

@@ -19,7 +19,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
+	"zodbrepl/cmd/zodbrepl/internal/prune"
 	"zodbrepl/cmd/zodbrepl/internal/render"
+	"zodbrepl/cmd/zodbrepl/internal/round"
 	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/copies/retire"
@@ -49,7 +51,7 @@ var sources = func() string {
 
 // documents are the Go types of every result in JSON. A command with several types prints one of them on each line.
 var documents = map[string][]any{
-	"backup":   {backupDocument{}},
+	"backup":   {round.Result{}},
 	"check":    {nodecheck.Result{}},
 	"check-fs": {checkFSDocument{}},
 	"config":   {configDocument{}},
@@ -70,7 +72,7 @@ var documents = map[string][]any{
 	"ls":       {lsDocument{}},
 	"notify":   {notification{}},
 	"promote":  {standby.PromoteResult{}},
-	"prune":    {pruneDocument{}},
+	"prune":    {prune.Result{}},
 	"recover":  {inPlaceDocument{}},
 	"rejoin":   {rejoinDocument{}},
 	"repair":   {repairDocument{}},
@@ -129,8 +131,8 @@ func (r *reflection) value(t reflect.Type) object {
 // releasedNames gives a type the name that it has in the released schemas.
 var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
 	"main.repairDocument", "repair.Result", "main.rejoinDocument", "rejoin.Result",
-	"main.pruneDocument", "incremental.PruneResult", "main.inPlaceDocument", "restore.RecoverResult",
-	"main.exportDocument", "export.Result",
+	"prune.Result", "incremental.PruneResult", "main.inPlaceDocument", "restore.RecoverResult",
+	"main.exportDocument", "export.Result", "round.Result", "backupDocument",
 	"main.lsDocument", "look.Listing", "itemhistory.Result", "look.Object", "diskusage.Result", "look.Usage",
 	"dump.Result", "look.Dumped", "classes.Uses", "look.ClassUses", "statediff.", "changes.",
 	"period.", "look.", "inventory.", "look.", "itemhistory.", "look.", "diskusage.", "look.",

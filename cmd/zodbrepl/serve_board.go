@@ -9,6 +9,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/board"
 	"zodbrepl/cmd/zodbrepl/internal/gate"
 	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
+	"zodbrepl/cmd/zodbrepl/internal/prune"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/retention"
@@ -78,7 +79,5 @@ func nextPrune(c *app.Common) (retention.Options, error) {
 	if err != nil {
 		return retention.Options{}, err
 	}
-	o := pruneOptions{Common: *c}
-	o.DryRun = true
-	return o.policy(r)
+	return prune.Options{DB: c.DB, Retention: r, DryRun: true, Jobs: c.Jobs}.Policy()
 }

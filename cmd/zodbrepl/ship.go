@@ -1,27 +1,21 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/auditor"
+	"zodbrepl/cmd/zodbrepl/internal/round"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
-	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
-	"zodbrepl/incremental/hints"
-	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
@@ -122,54 +116,26 @@ func runShip(ctx context.Context, o *shipOptions, out *ui.Console) (any, error) 
 	if len(o.targets) == 0 {
 		return nil, fault.New(fault.Usage, "ship: --target is required")
 	}
-	if err := app.CheckTargets(o.DB.Targets); err != nil {
-		return nil, err
-	}
-	repo, err := app.LocalRepository(o.DB.Repository)
-	if err != nil {
-		return nil, err
-	}
-	to, err := o.Connect(out.Logger())
-	if err != nil {
-		return nil, err
-	}
-	if o.begin {
-		return beginTargets(ctx, o.DB.Targets, to, out)
-	}
 	if o.all {
 		for i, target := range o.DB.Targets {
 			o.DB.Targets[i] = o.DB.AsConfigured(target)
 		}
-		o.targets = site.Texts(o.DB.Targets)
 	}
-	shipment := transport.ShipOptions{Repository: repo, Targets: o.targets, Connect: to, All: o.all, Anew: o.anew,
-		Findings: true, Patches: o.patches, RefusePlain: o.RefusePlainText(o.DB.Targets...),
-		Configured: slices.ContainsFunc(o.DB.Targets, site.Settings{Targets: o.DB.Configured.Targets}.Has)}
-	older := olderChains{o, out, repo, to}
-	shipment.SkipsOlder = older.areSkipped
-	results, err := ship(ctx, out, shipment)
-	if results == nil {
+	master, err := roundOptions(&o.Common, out)
+	if err != nil {
 		return nil, err
 	}
-	a := &auditor.Runner{DB: o.DB, Repo: repo, Targets: o.DB.Targets, Blobs: hints.LastBlobLook(ctx, repo).Directory,
-		To: to, Retries: true, Patches: o.patches}
-	a.BackedUp(ctx, nil)
-	a.Shipped(results, err)
-	defer older.fillGaps(ctx, a)
-	defer a.Turn(ctx)
-	if auditor.MayBeDamage(err) && a.Turn(ctx) {
-		if results, err = ship(ctx, out, shipment); results == nil {
-			return nil, err
-		}
-		a.Shipped(results, err)
+	if o.begin {
+		return beginTargets(ctx, o.DB.Targets, master.Connect, out)
 	}
-	recorder{&o.Common, repo, to, new(sync.Mutex)}.afterShipment(ctx, results)
-	if o.all {
-		err = errors.Join(err, older.send(ctx, results))
-	}
-	err = cmp.Or(err, out.Quietly(results, func(w io.Writer) { printShip(w, results) }))
-	if o.PruneTargets {
-		dailyPrune{&o.Common, out, repo, a}.ofTargets(ctx, results, err)
+	master.Patches = o.patches
+
+	results, err := round.RunShip(ctx, master, round.ShipOptions{All: o.all, GivenUpToo: o.deleted, Anew: o.anew},
+		func(results []transport.TargetResult) error {
+			return out.Quietly(results, func(w io.Writer) { printShip(w, results) })
+		})
+	if results == nil {
+		return nil, err
 	}
 	return results, err
 }
@@ -206,25 +172,30 @@ func beginTargets(ctx context.Context, targets []site.Address, to transport.Opti
 	})
 }
 
-func ship(ctx context.Context, out *ui.Console, so transport.ShipOptions) ([]transport.TargetResult, error) {
-	bars := out.NewBars()
-	so.Log, so.Statuses = out.LogTo(bars.LogWriter(out), slog.LevelWarn), out.IsShown()
-	if bars != nil {
-		each := make(map[string]*ui.Bar)
-		for _, t := range so.Targets {
-			if each[t] == nil {
-				each[t] = bars.Begin(t)
-			}
-		}
-		so.Progress = func(p transport.ShipProgress) {
-			each[p.Target].Set(p.RunDone, p.RunTotal, func() string {
-				return fmt.Sprintf("%s %s of %s, files left: %d", p.File, units.Bytes(p.Done), units.Bytes(p.Total),
-					p.Files)
-			})
-		}
-		defer bars.End(slices.Collect(maps.Values(each))...)
+// roundConsole is the round.Console of a command.
+type roundConsole struct{ *ui.Console }
+
+// ShipProgress implements round.Console.
+func (c roundConsole) ShipProgress(targets []string) (func(transport.ShipProgress), *slog.Logger, func()) {
+	bars := c.NewBars()
+	log := c.LogTo(bars.LogWriter(c.Console), slog.LevelWarn)
+	if bars == nil {
+		return nil, log, func() {}
 	}
-	return transport.Ship(ctx, so)
+
+	each := make(map[string]*ui.Bar)
+	for _, t := range targets {
+		if each[t] == nil {
+			each[t] = bars.Begin(t)
+		}
+	}
+	report := func(p transport.ShipProgress) {
+		each[p.Target].Set(p.RunDone, p.RunTotal, func() string {
+			return fmt.Sprintf("%s %s of %s, files left: %d", p.File, units.Bytes(p.Done), units.Bytes(p.Total),
+				p.Files)
+		})
+	}
+	return report, log, func() { bars.End(slices.Collect(maps.Values(each))...) }
 }
 
 func printShip(w io.Writer, results []transport.TargetResult) {
@@ -260,11 +231,4 @@ func lagText(lags []transport.Lag, a repository.StandbyStatus) string {
 		}
 	}
 	return ""
-}
-
-// tellFull warns of a full that nobody asked for and no pack explains, so that cron's mail reports it.
-func tellFull(log *slog.Logger, r incremental.BackupResult) {
-	if r.Action == string(history.Full) && r.Unasked && !r.AfterPack {
-		log.Warn("a new full backup was made", "increment", r.File, "reason", r.Reason)
-	}
 }

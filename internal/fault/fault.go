@@ -111,6 +111,12 @@ func Unwritable(path string, err error, again string) *Error {
 		Remedy("check the disk (free space, permissions, errors), then %s", again)
 }
 
+// IsUnwritable reports whether an error is that of a full or read-only directory.
+func IsUnwritable(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) ||
+		errors.Is(err, fs.ErrPermission)
+}
+
 // Stopped returns the error of an operation, in words if a signal has ended it by canceling ctx.
 func Stopped(ctx context.Context, err error) error {
 	if ctx.Err() == nil || !errors.Is(err, context.Canceled) {

@@ -26,8 +26,8 @@ type Options struct {
 	Data       string // path of the master's Data.fs
 	Repository backend.Dir
 	Blobs      incremental.BlobOptions // of the last backup
-	// Patches is incremental.BackupOptions.Patches of the last backup.
-	Patches func(context.Context) bool
+	// BackUp makes the last backup, with those blobs. nil: it has no other options.
+	BackUp func(context.Context) (incremental.BackupResult, error)
 	// Place is what the standby follows; it may be the repository itself.
 	Place backend.Place
 	// PlaceName identifies Place in the offer, which other hosts read: without a key or other options of this host.
@@ -189,6 +189,12 @@ func newHandover(o Options) (*handover, error) {
 	h.WaitForReport = cmp.Or(h.WaitForReport, DefaultWaitForReport)
 	if h.Now == nil {
 		h.Now = time.Now
+	}
+	if h.BackUp == nil {
+		h.BackUp = func(ctx context.Context) (incremental.BackupResult, error) {
+			return node.Backup(ctx, incremental.BackupOptions{Data: h.Data, Repository: h.Repository, Blobs: h.Blobs,
+				Version: h.Version, Log: h.Log, Now: h.Now})
+		}
 	}
 	if h.Ship == nil {
 		h.Ship = func(context.Context) error { return nil }

@@ -80,8 +80,7 @@ func (h *handover) makeOffer(ctx context.Context) error {
 
 // backUp backs up every committed transaction.
 func (h *handover) backUp(ctx context.Context) error {
-	res, err := node.Backup(ctx, incremental.BackupOptions{Data: h.Data, Repository: h.Repository, Blobs: h.Blobs,
-		Patches: h.Patches, Version: h.Version, Log: h.Log, Now: h.Now})
+	res, err := h.BackUp(ctx)
 	if err != nil {
 		return err
 	}

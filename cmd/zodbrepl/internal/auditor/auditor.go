@@ -114,21 +114,47 @@ func joined(err error) []error {
 	return nil
 }
 
-// Turn audits the repository first, since the others are healed from it. It reports whether it has healed any.
-func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
+// Turned is the result of the turns of all copies.
+type Turned struct {
+	HasHealed bool
+	busy      []site.Address // the zero value is the repository
+}
+
+// IsBusy reports whether the turn of a copy is still due, because another run has its lock.
+func (t Turned) IsBusy(c site.Copy) bool { return slices.Contains(t.busy, keyOf(c)) }
+
+// keyOf returns the address by which a Runner knows a copy.
+func keyOf(c site.Copy) site.Address {
+	if c.Kind == site.Own {
+		return site.Address{}
+	}
+	return c.Address
+}
+
+// Turn audits the repository first, since the others are healed from it. The required copies are audited whatever
+// their last outcome was.
+func (a *Runner) Turn(ctx context.Context, required ...site.Copy) (t Turned) {
 	s := a.open()
 	defer s.Close()
 	for i, where := range append([]site.Address{{}}, a.Targets...) {
 		known, _ := a.endings.Load(where.String())
-		if o, _ := known.(ending); o.isOpen && ctx.Err() == nil && (i > 0 || audit.BacksUpInto(a.Repo)) {
-			if stalled, ok := a.stalled.Load(where.String()); ok {
-				o.suspicion = cmp.Or(o.suspicion, stalled.(string))
-			}
-			res := s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.Retries})
-			hasHealed = hasHealed || res.Healed > 0
-			a.noteFilling(where, res)
+		o, _ := known.(ending)
+		isRequired := slices.ContainsFunc(required, func(c site.Copy) bool { return keyOf(c) == where })
+		if !o.isOpen && !isRequired || ctx.Err() != nil || i == 0 && !audit.BacksUpInto(a.Repo) {
+			continue
 		}
+		if stalled, ok := a.stalled.Load(where.String()); ok {
+			o.suspicion = cmp.Or(o.suspicion, stalled.(string))
+		}
+
+		res := s.Turn(ctx, s.Copies[i], audit.Occasion{Suspicion: o.suspicion, Retries: a.Retries})
+		t.HasHealed = t.HasHealed || res.Healed > 0
+		if errors.Is(res.Failure, fault.Busy) {
+			t.busy = append(t.busy, where)
+		}
+		a.noteFilling(where, res)
 	}
+
 	known, _ := a.endings.Load("")
 	if o, _ := known.(ending); o.isOpen && a.Data != "" && a.Blobs != "" && ctx.Err() == nil {
 		dir := site.Absolute(a.Blobs)
@@ -141,7 +167,7 @@ func (a *Runner) Turn(ctx context.Context) (hasHealed bool) {
 			live.Separate(ctx, audit.Links{Repository: a.Repo, AreWanted: *a.BlobLink, Reserve: s.Reserve})
 		}
 	}
-	return hasHealed
+	return t
 }
 
 // Heal is incremental.BackupOptions.Heal. No increment is made meanwhile, so a full backup is better than a long wait.

@@ -2,8 +2,8 @@
 //
 // A command reports each outcome to a [Runner], and then gives it a turn:
 //
-//	a.BackedUp(err)
-//	hasHealed := a.Turn(ctx)
+//	a.BackedUp(ctx, err)
+//	hasHealed := a.Turn(ctx).HasHealed
 //	a.Fill(ctx)
 //
 // The repository is audited first, because the targets are healed from it. A copy is skipped if its last outcome shows

@@ -1,4 +1,4 @@
-package main
+package round
 
 import (
 	"context"
@@ -7,9 +7,9 @@ import (
 	"os"
 	"time"
 
-	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/sys/clock"
+	"zodbrepl/internal/sys/timeout"
 )
 
 const (
@@ -20,16 +20,17 @@ const (
 
 // awaitNewSite lets the live backup of a new repository start before the server, without reporting failures. It
 // returns only the error of ctx: the first backup reports any other.
-func (b *backup) awaitNewSite(ctx context.Context, alive func()) error {
+func (l *Live) awaitNewSite(ctx context.Context) error {
 	for waited := time.Duration(0); waited < newSiteLimit; waited += newSitePoll {
-		isPending, _ := ui.Interruptible(ctx, func() (bool, error) { return b.isSitePending(ctx, waited > 0), nil })
+		check := func() (bool, error) { return l.m.isSitePending(ctx, waited > 0), nil }
+		isPending, _ := timeout.Get(ctx, timeout.Limit{}, check, nil) // a signal ends it, also if the disk hangs
 		if !isPending {
 			break
 		}
 		if waited == 0 {
-			b.base.Log.Info("waiting for the server to create Data.fs", "data", b.Data)
+			l.Log.Info("waiting for the server to create Data.fs", "data", l.m.DB.Data)
 		}
-		alive()
+		l.Observer.Moved()
 		_ = clock.Sleep(ctx, newSitePoll)
 	}
 	return ctx.Err()
@@ -37,18 +38,18 @@ func (b *backup) awaitNewSite(ctx context.Context, alive func()) error {
 
 // isSitePending reports whether a server has yet to create Data.fs, and then its blob directory. wasPending: it was so
 // a moment ago.
-func (b *backup) isSitePending(ctx context.Context, wasPending bool) bool {
-	fi, err := os.Stat(b.Data)
+func (m *Master) isSitePending(ctx context.Context, wasPending bool) bool {
+	fi, err := os.Stat(m.DB.Data)
 	isMissing := errors.Is(err, fs.ErrNotExist)
 	switch {
 	case ctx.Err() != nil:
 		return false
 	case wasPending:
-		_, blobs := os.Stat(b.Blobs)
-		return isMissing || err == nil && (fi.Size() == 0 || b.Blobs != "" && errors.Is(blobs, fs.ErrNotExist))
+		_, blobs := os.Stat(m.DB.Blobs)
+		return isMissing || err == nil && (fi.Size() == 0 || m.DB.Blobs != "" && errors.Is(blobs, fs.ErrNotExist))
 	case !isMissing:
 		return false
 	}
-	content, err := repository.FirstContent(ctx, b.base.Repository)
+	content, err := repository.FirstContent(ctx, m.Repository)
 	return err == nil && content == ""
 }
