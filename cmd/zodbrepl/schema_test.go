@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/inplace"
 	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
 	"zodbrepl/cmd/zodbrepl/internal/prune"
 	"zodbrepl/cmd/zodbrepl/internal/render"
@@ -73,7 +74,7 @@ var documents = map[string][]any{
 	"notify":   {notification{}},
 	"promote":  {standby.PromoteResult{}},
 	"prune":    {prune.Result{}},
-	"recover":  {inPlaceDocument{}},
+	"recover":  {inplace.Result{}},
 	"rejoin":   {rejoinDocument{}},
 	"repair":   {repairDocument{}},
 	"retire":   {retire.Result{}},
@@ -131,7 +132,8 @@ func (r *reflection) value(t reflect.Type) object {
 // releasedNames gives a type the name that it has in the released schemas.
 var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
 	"main.repairDocument", "repair.Result", "main.rejoinDocument", "rejoin.Result",
-	"prune.Result", "incremental.PruneResult", "main.inPlaceDocument", "restore.RecoverResult",
+	"prune.Result", "incremental.PruneResult", "inplace.Result", "restore.RecoverResult",
+	"inplace.UndoneWork", "undoneWork",
 	"main.exportDocument", "export.Result", "round.Result", "backupDocument",
 	"main.lsDocument", "look.Listing", "itemhistory.Result", "look.Object", "diskusage.Result", "look.Usage",
 	"dump.Result", "look.Dumped", "classes.Uses", "look.ClassUses", "statediff.", "changes.",

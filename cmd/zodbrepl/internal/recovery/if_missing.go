@@ -176,7 +176,7 @@ func (o Options) refuseOutdated(ctx context.Context) error {
 	return restore.RefuseOutdated(ctx, o.Output, readable)
 }
 
-// refuseUnmounted returns an error if the disk of the repository is not mounted. It may have later backups than any target.
+// refuseUnmounted returns an error if the repository's disk is not mounted. It may have the newest backups.
 func (o Options) refuseUnmounted(ctx context.Context) error {
 	repo := backend.Dir(o.DB.Repository.Local())
 	point := auditstate.Used{Data: o.Output}.MissingMount(ctx, repo)

@@ -1,4 +1,4 @@
-package main
+package inplace
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/datafs"
 	"zodbrepl/cmd/zodbrepl/internal/rollback"
-	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/history"
 	"zodbrepl/internal/fault"
@@ -17,10 +16,10 @@ import (
 
 // takeOverIntent continues an interrupted run, unless the site has gone on without the rollback. With the same --at it
 // takes the recovery point too: that run alone knows what "2 hours ago" or before:latest meant.
-func (p *inPlace) takeOverIntent(ctx context.Context) {
-	n, ok, err := rollback.ReadIntent(ctx, p.output, p.backup.Repository)
+func (p *Recovery) takeOverIntent(ctx context.Context) {
+	n, ok, err := rollback.ReadIntent(ctx, p.data, p.backup.Repository)
 	if errors.Is(err, fault.Corrupt) {
-		p.out.Logger().Warn("the record of an interrupted recovery is not used", "err", err)
+		p.options.Log.Warn("the record of an interrupted recovery is not used", "err", err)
 	}
 	if !ok {
 		return
@@ -31,8 +30,8 @@ func (p *inPlace) takeOverIntent(ctx context.Context) {
 	}
 
 	isSameCommand := n.Exact != "" && n.Given == p.at
-	if datafs.LastWork(ctx, p.output) > n.Horizon {
-		p.isInUse = isSameCommand && (rollback.ReadPending(ctx, p.output).IsUnrecorded() ||
+	if datafs.LastWork(ctx, p.data) > n.Horizon {
+		p.isInUse = isSameCommand && (rollback.ReadPending(ctx, p.data).IsUnrecorded() ||
 			n.After == p.ownLog(ctx).Hint().Head.Name && p.backup.IsRolledBack(ctx))
 		if !p.isInUse {
 			return
@@ -44,7 +43,7 @@ func (p *inPlace) takeOverIntent(ctx context.Context) {
 	p.wasInterrupted = true
 	p.intent = n
 	if n.Given != p.at { // this run may undo the empty transactions of that one
-		p.intent.Horizon = max(n.Horizon, rollback.NewIntent(ctx, p.output).Horizon)
+		p.intent.Horizon = max(n.Horizon, rollback.NewIntent(ctx, p.data).Horizon)
 	}
 	if !isSameCommand {
 		p.intent.Exact = ""
@@ -55,15 +54,15 @@ func (p *inPlace) takeOverIntent(ctx context.Context) {
 
 // readPoint returns the recovery point of some databases: that of an interrupted run, or else --at. It is nil if a
 // person is to be asked.
-func readPoint(ctx context.Context, out *ui.Console, all ...*inPlace) (*moment.Value, error) {
-	i := slices.IndexFunc(all, func(p *inPlace) bool {
+func readPoint(ctx context.Context, all ...*Recovery) (*moment.Value, error) {
+	i := slices.IndexFunc(all, func(p *Recovery) bool {
 		return p.intent.Exact != "" && (len(all) == 1 || !p.intent.IsLatest)
 	})
 	if i < 0 {
-		if len(all) == 1 && all[0].isAsking(out) {
+		if len(all) == 1 && all[0].command.MayAsk() {
 			return nil, nil
 		}
-		at, err := all[0].ReadMoment(ctx, all[0].at, out)
+		at, err := all[0].command.ReadPoint(ctx)
 		if err == nil && !at.Before && app.IsFuture(at.End.Add(-time.Minute), app.HostNow(ctx)) {
 			err = fault.New(fault.Usage, "--at %q means the end of that day, which is still to come", all[0].at).
 				Keeping("nothing was changed").Remedy("give a time of day\nfor the state at the beginning of that "+
@@ -73,7 +72,7 @@ func readPoint(ctx context.Context, out *ui.Console, all ...*inPlace) (*moment.V
 	}
 
 	n := all[i].intent
-	out.Logger().Warn("continuing an interrupted recovery in place", "reason",
+	all[0].options.Log.Warn("continuing an interrupted recovery in place", "reason",
 		"it began at "+fault.Time(n.Begun)+", with the recovery point "+n.Exact)
 	at, err := moment.Parse(n.Exact, app.HostNow(ctx)) // also if the clock has gone back
 	at.IsKnown = n.After != history.Name{}             // it was planned, and Data.fs may since have lost the tid
@@ -81,22 +80,22 @@ func readPoint(ctx context.Context, out *ui.Console, all ...*inPlace) (*moment.V
 }
 
 // intend stores the intent, with the recovery point if that is known.
-func (p *inPlace) intend() error {
+func (p *Recovery) intend() error {
 	p.intent.Given = p.at
 	if p.point != nil && !p.point.Latest {
 		p.intent.Exact = p.point.String()
 	}
 	p.hasIntent = true
-	return app.Keeping(p.intent.Write(p.output), "nothing was changed")
+	return app.Keeping(p.intent.Write(p.data), "nothing was changed")
 }
 
 // withdraw removes the intent, when no work is left. Without ZODB's lock it may be that of another run.
-func (p *inPlace) withdraw(ctx context.Context) {
+func (p *Recovery) withdraw(ctx context.Context) {
 	if p.unlock == nil || !p.hasIntent {
 		return
 	}
-	if err := rollback.RemoveIntent(ctx, p.output, p.backup.Repository); err != nil {
-		p.out.Logger().Warn("cannot remove the record of this recovery; it lapses with the next commit", "data",
-			p.output, "err", err)
+	if err := rollback.RemoveIntent(ctx, p.data, p.backup.Repository); err != nil {
+		p.options.Log.Warn("cannot remove the record of this recovery; it lapses with the next commit", "data",
+			p.data, "err", err)
 	}
 }

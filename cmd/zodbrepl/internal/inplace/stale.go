@@ -1,4 +1,4 @@
-package main
+package inplace
 
 import (
 	"context"
@@ -26,13 +26,13 @@ type staleHost struct {
 
 // examineTargets finds a target that is ahead of the repository. If Data.fs is missing its commits too, it sets
 // p.stale, and makes "latest" mean the end of that target. It refuses that word if each side has commits of its own.
-func (p *inPlace) examineTargets(ctx context.Context) error {
+func (p *Recovery) examineTargets(ctx context.Context) error {
 	ahead := p.findAhead(ctx)
 	if ahead == nil {
 		return ctx.Err()
 	}
-	if has, _ := datafs.Keeps(ctx, p.output, ahead.Last); has { // only the repository is stale
-		if p.DryRun || p.isRehearsal {
+	if has, _ := datafs.Keeps(ctx, p.data, ahead.Last); has { // only the repository is stale
+		if p.options.DryRun || p.isRehearsal {
 			return nil
 		}
 		if err := p.continueTarget(ctx, *ahead, false); !fault.IsUnwritable(err) {
@@ -41,13 +41,13 @@ func (p *inPlace) examineTargets(ctx context.Context) error {
 		return nil // the backup fails in the same way, and the recovery goes on
 	}
 
-	own := max(datafs.LastWork(ctx, p.output), p.lastSaved(ctx))
+	own := max(datafs.LastWork(ctx, p.data), p.lastSaved(ctx))
 	p.stale = &staleHost{Ahead: *ahead, hasOwnCommits: own > ahead.Last}
 	p.stale.IsForked = ahead.IsForked || p.stale.hasOwnCommits
 	if p.point == nil || !p.point.Latest {
 		return nil
 	}
-	if p.stale.hasOwnCommits && !p.discard && !p.IsRepositoryTyped {
+	if p.stale.hasOwnCommits && !p.options.Discard && p.options.Only == "" {
 		return p.refuseTwoHistories(own)
 	}
 	p.intent.IsLatest = true
@@ -56,17 +56,15 @@ func (p *inPlace) examineTargets(ctx context.Context) error {
 }
 
 // findAhead passes over a journal whose commits a rollback has given up.
-func (p *inPlace) findAhead(ctx context.Context) *transport.Ahead {
-	o := p.backup.ContinueOptions(ctx)
-	o.Log = p.out.Logger()
-	ahead := transport.FindAhead(ctx, o)
-	if ahead != nil && ahead.IsOnlyJournal && (p.intent.HasUnsaved || rollback.ReadPending(ctx, p.output) != nil) {
+func (p *Recovery) findAhead(ctx context.Context) *transport.Ahead {
+	ahead := transport.FindAhead(ctx, p.backup.ContinueOptions(ctx))
+	if ahead != nil && ahead.IsOnlyJournal && (p.intent.HasUnsaved || rollback.ReadPending(ctx, p.data) != nil) {
 		return nil
 	}
 	return ahead
 }
 
-func (p *inPlace) refuseTwoHistories(own filestorage.TID) error {
+func (p *Recovery) refuseTwoHistories(own filestorage.TID) error {
 	target, last := transport.TargetName(p.stale.Target), p.stale.Last
 	return fault.New(fault.Diverged, "there are two latest states: this host went back to an older state and has "+
 		"committed since, and %s has other commits, from before that", target).Keeping("nothing was changed").
@@ -74,33 +72,33 @@ func (p *inPlace) refuseTwoHistories(own filestorage.TID) error {
 			"to continue with this host's commits, up to %s, while the target keeps its recovery points: %s\n"+
 			"to compare the two first: %s",
 			fault.Time(last.Time()), fault.Run("recover", "--at", last),
-			fault.Time(own.Time()), fault.Run("recover", "--at", own), fault.Run("diff", target, p.output))
+			fault.Time(own.Time()), fault.Run("recover", "--at", own), fault.Run("diff", target, p.data))
 }
 
 // isOfStaleRepository reports whether a result from the repository may be older than the state that the site had at
 // the recovery point.
-func (p *inPlace) isOfStaleRepository(res restore.RecoverResult) bool {
+func (p *Recovery) isOfStaleRepository(res restore.RecoverResult) bool {
 	isExact := p.point.Name != "" || p.point.TID == res.LastTID
 	return p.stale != nil && !isExact && res.LastTID < p.stale.Last &&
 		res.Repository == p.backup.Repository.String()
 }
 
 // locateInTargetAhead makes that target the source. It returns own if the target has pruned the recovery point.
-func (p *inPlace) locateInTargetAhead(ctx context.Context, own restore.RecoverResult) (restore.RecoverResult, error) {
-	targets, err := p.DB.Copies(ctx, site.Target)
+func (p *Recovery) locateInTargetAhead(ctx context.Context, own restore.RecoverResult) (restore.RecoverResult, error) {
+	targets, err := p.options.DB.Copies(ctx, site.Target)
 	if err != nil {
 		return restore.RecoverResult{}, err
 	}
-	repository, isTyped := p.Repository, p.IsRepositoryTyped
+	before := p.options.Only
 	for _, target := range targets {
 		if target.Name == site.Parse(p.stale.Target).Name {
-			p.Repository, p.IsRepositoryTyped = target.String(), true
+			p.options.Only = target.String()
 		}
 	}
 
 	res, err := p.locateInBackups(ctx)
 	if errors.Is(err, catalog.ErrMomentMissing) {
-		p.Repository, p.IsRepositoryTyped = repository, isTyped
+		p.options.Only = before
 		return own, nil
 	}
 	return res, err
@@ -108,11 +106,11 @@ func (p *inPlace) locateInTargetAhead(ctx context.Context, own restore.RecoverRe
 
 // reasonToKeep is restore.RecoverOptions.KeepOld. The repository is no lasting copy of this host's own commits, since
 // it is set aside without its blobs.
-func (p *inPlace) reasonToKeep(ctx context.Context, planned restore.RecoverResult) string {
-	if p.stale == nil || p.discard {
+func (p *Recovery) reasonToKeep(ctx context.Context, planned restore.RecoverResult) string {
+	if p.stale == nil || p.options.Discard {
 		return ""
 	}
-	switch last := datafs.LastWork(ctx, p.output); {
+	switch last := datafs.LastWork(ctx, p.data); {
 	case last > p.stale.Last:
 		return "it has the commits that were made since this host went back to an older state"
 	case last > p.lastSaved(ctx) && planned.Repository == p.backup.Repository.String():
@@ -122,9 +120,9 @@ func (p *inPlace) reasonToKeep(ctx context.Context, planned restore.RecoverResul
 }
 
 // continueTarget lets the repository continue the log of a target that is ahead.
-func (p *inPlace) continueTarget(ctx context.Context, ahead transport.Ahead, isRollback bool) error {
+func (p *Recovery) continueTarget(ctx context.Context, ahead transport.Ahead, isRollback bool) error {
 	o := p.backup.ContinueOptions(ctx)
-	o.Log, o.Replaced = p.out.Logger(), isRollback
+	o.Replaced = isRollback
 	aside, err := ahead.Continue(ctx, o)
 	if err != nil {
 		return fault.New(nil, "the repository cannot continue the history in %s", transport.TargetName(ahead.Target)).

@@ -1,10 +1,9 @@
-package main
+package inplace
 
 import (
 	"context"
 	"errors"
 
-	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/copysearch"
 	"zodbrepl/cmd/zodbrepl/internal/datafs"
 	"zodbrepl/cmd/zodbrepl/internal/rollback"
@@ -29,7 +28,7 @@ type foresight struct {
 
 // locate is a dry run of the recovery, and turns before:latest into a tid. mayBeUnsaved admits a recovery point among
 // the commits that are not backed up.
-func (p *inPlace) locate(ctx context.Context, mayBeUnsaved bool) (foresight, error) {
+func (p *Recovery) locate(ctx context.Context, mayBeUnsaved bool) (foresight, error) {
 	if err := p.refuseEmptyLatest(ctx); err != nil {
 		return foresight{}, err
 	}
@@ -47,28 +46,26 @@ func (p *inPlace) locate(ctx context.Context, mayBeUnsaved bool) (foresight, err
 		res, err = p.locateInTargetAhead(ctx, res)
 	}
 	if err == nil && p.point.Latest && p.point.Before { // the search has found the transaction
-		var at moment.Value
-		at, err = app.ParseAt(ctx, p.ExactAt, p.out)
-		p.point = &at
+		p.point = &moment.Value{TID: res.At.TID + 1, Before: true}
 	}
 	return foresight{RecoverResult: res}, err
 }
 
 // refuseEmptyLatest refuses a before:latest that would undo no work. To pass over the empty transactions would let
 // each repetition of a rollback undo one more commit.
-func (p *inPlace) refuseEmptyLatest(ctx context.Context) error {
+func (p *Recovery) refuseEmptyLatest(ctx context.Context) error {
 	if !p.point.Latest || !p.point.Before {
 		return nil
 	}
-	last, _ := datafs.LastTID(ctx, p.output) // 0 after an error
-	work := datafs.LastWork(ctx, p.output)
-	isPacked := endsWithPackedEmpty(ctx, p.output)
+	last, _ := datafs.LastTID(ctx, p.data) // 0 after an error
+	work := datafs.LastWork(ctx, p.data)
+	isPacked := endsWithPackedEmpty(ctx, p.data)
 	if !isPacked && (work == 0 || work >= last) {
 		return nil
 	}
 
 	refusal := fault.New(fault.Refused, "before:latest would undo no work: %s ends with empty transactions, as after "+
-		"a promotion or a recovery", p.output).Keeping("Data.fs is unchanged")
+		"a promotion or a recovery", p.data).Keeping("Data.fs is unchanged")
 	if isPacked {
 		var err error
 		if work, err = restore.LastWork(ctx, p.backup.Repository); err != nil {
@@ -80,7 +77,7 @@ func (p *inPlace) refuseEmptyLatest(ctx context.Context) error {
 }
 
 // locateInBackups refuses to give this host the Data.fs of another master.
-func (p *inPlace) locateInBackups(ctx context.Context) (restore.RecoverResult, error) {
+func (p *Recovery) locateInBackups(ctx context.Context) (restore.RecoverResult, error) {
 	r, err := p.newRecovery(ctx)
 	if err != nil {
 		return restore.RecoverResult{}, err
@@ -94,21 +91,21 @@ func (p *inPlace) locateInBackups(ctx context.Context) (restore.RecoverResult, e
 	}
 
 	res, err := r.Restore(ctx, *p.point)
-	if res.LastTID != 0 && errors.Is(err, fault.Corrupt) && !p.DryRun { // the recovery reports it
+	if res.LastTID != 0 && errors.Is(err, fault.Corrupt) && !p.options.DryRun { // the recovery reports it
 		err = nil
 	}
 	return res, err
 }
 
 // locateUnsaved finds the recovery point among the commits that the next backup would save.
-func (p *inPlace) locateUnsaved(ctx context.Context) (res restore.RecoverResult, ok bool) {
-	last, _ := datafs.LastTID(ctx, p.output) // 0 after an error
+func (p *Recovery) locateUnsaved(ctx context.Context) (res restore.RecoverResult, ok bool) {
+	last, _ := datafs.LastTID(ctx, p.data) // 0 after an error
 	saved := p.lastSaved(ctx)
 	if p.point.Name != "" || saved == 0 || last <= saved {
 		return res, false
 	}
 	first := saved + 1
-	if pending := rollback.ReadPending(ctx, p.output); pending.IsUnrecorded() && !p.hasSaved(ctx) {
+	if pending := rollback.ReadPending(ctx, p.data); pending.IsUnrecorded() && !p.hasSaved(ctx) {
 		first = pending.LastTID
 	} else if !p.hasSaved(ctx) {
 		return res, false
@@ -116,28 +113,33 @@ func (p *inPlace) locateUnsaved(ctx context.Context) (res restore.RecoverResult,
 
 	if p.point.Latest && p.point.Before {
 		p.point = &moment.Value{TID: last, Before: true}
-		p.ExactAt = p.point.String()
+		p.command.SuggestPoint(*p.point)
 	}
 	var at catalog.Moment
 	if !p.point.Latest {
 		at = catalog.MomentOf(*p.point)
 	}
-	end, count := lastUpTo(ctx, p.output, first, at.TID)
+	end, count := lastUpTo(ctx, p.data, first, at.TID)
 	if count == 0 || at.Named && end.TID != at.TID || at.BeforeTID && !p.isTransaction(ctx, *p.point) {
 		return res, false
 	}
 
-	res, _ = restore.Recover(ctx, restore.RecoverOptions{Source: p.backup.Repository, Output: p.output,
+	res, _ = restore.Recover(ctx, restore.RecoverOptions{Source: p.backup.Repository, Output: p.data,
 		DryRun: true, Blobs: restore.BlobOptions{None: true}}) // the chain that the next backup continues, if usable
-	res.At, res.LastTID, res.LastTime, res.IsLastRead = at, end.TID, end.TID.Time(), true
-	res.Size, res.Transactions, res.Newest = end.End(), res.Transactions+count, end.TID == last
+	res.At = at
+	res.LastTID = end.TID
+	res.LastTime = end.TID.Time()
+	res.IsLastRead = true
+	res.Size = end.End()
+	res.Transactions += count
+	res.Newest = end.TID == last
 	return res, res.Chain != ""
 }
 
 // isTransaction reports whether the tid of a value is that of a commit of the site, without a look at its backups.
-func (p *inPlace) isTransaction(ctx context.Context, v moment.Value) bool {
-	_, has, _ := copysearch.FindInData(ctx, p.output, v.TID)
-	return has || v.IsKnown || copysearch.IsOfOtherDatabase(ctx, &p.Common, v.TID)
+func (p *Recovery) isTransaction(ctx context.Context, v moment.Value) bool {
+	_, has, _ := copysearch.FindInData(ctx, p.data, v.TID)
+	return has || v.IsKnown || p.command.IsOfOtherDatabase(ctx, v.TID)
 }
 
 // lastUpTo counts the transactions of a Data.fs from first up to a tid, and returns the last one. 0 means no limit.
@@ -172,7 +174,7 @@ func endsWithPackedEmpty(ctx context.Context, data string) (isPacked bool) {
 }
 
 // lastSaved returns the newest transaction of the repository; 0 if that is not known.
-func (p *inPlace) lastSaved(ctx context.Context) filestorage.TID {
+func (p *Recovery) lastSaved(ctx context.Context) filestorage.TID {
 	newest, err := catalog.Locate(ctx, p.backup.Repository, catalog.Moment{})
 	if err != nil {
 		return 0
@@ -181,19 +183,19 @@ func (p *inPlace) lastSaved(ctx context.Context) filestorage.TID {
 }
 
 // hasSaved reports whether Data.fs continues the newest state of the repository.
-func (p *inPlace) hasSaved(ctx context.Context) bool {
-	has, isPacked := datafs.Keeps(ctx, p.output, p.lastSaved(ctx))
+func (p *Recovery) hasSaved(ctx context.Context) bool {
+	has, isPacked := datafs.Keeps(ctx, p.data, p.lastSaved(ctx))
 	return has || isPacked
 }
 
 // replaceLostRepository selects the newest target, as --if-missing does, if the repository was lost with Data.fs.
-func (p *inPlace) replaceLostRepository(ctx context.Context) error {
+func (p *Recovery) replaceLostRepository(ctx context.Context) error {
 	own := p.ownLog(ctx)
-	if !p.isLost() || !p.point.Latest || p.IsRepositoryTyped || own.Err != nil || len(own.Epochs) > 0 {
+	if !p.isLost() || !p.point.Latest || p.options.Only != "" || own.Err != nil || len(own.Epochs) > 0 {
 		return nil
 	}
 
-	copies, err := p.job().options().OpenCopies(ctx)
+	copies, err := p.options.OpenCopies(ctx)
 	if err != nil {
 		return err
 	}
@@ -201,13 +203,12 @@ func (p *inPlace) replaceLostRepository(ctx context.Context) error {
 	if err := copies.Err(); err != nil {
 		return err
 	}
-	newest, err := restore.SourceFor(ctx, p.output, copies.Sources(), p.out.Logger())
+	newest, err := restore.SourceFor(ctx, p.data, copies.Sources(), p.options.Log)
 	for _, target := range copies[1:] {
 		if newest != nil && target.Place.String() == newest.String() {
-			p.out.Logger().Warn("the repository is empty: using a target", "repository", copies[0].Place, "target",
+			p.options.Log.Warn("the repository is empty: using a target", "repository", copies[0].Place, "target",
 				newest)
-			p.Repository = target.String()
-			p.IsRepositoryTyped = true
+			p.options.Only = target.String()
 			return nil
 		}
 	}
@@ -219,7 +220,7 @@ func (p *inPlace) replaceLostRepository(ctx context.Context) error {
 
 // refuseOtherMaster refuses a source whose newest epoch another host writes. Without Data.fs, no backup has asked
 // that, and a standby that has lost its disk has lost the record of its role too.
-func (p *inPlace) refuseOtherMaster(ctx context.Context, source backend.Source) error {
+func (p *Recovery) refuseOtherMaster(ctx context.Context, source backend.Source) error {
 	if !p.isLost() || p.backup.ContinueOptions(ctx).Promoted > 0 {
 		return nil
 	}
@@ -228,7 +229,7 @@ func (p *inPlace) refuseOtherMaster(ctx context.Context, source backend.Source) 
 	if len(epochs) == 0 { // the recovery reports a log that cannot be read
 		return nil
 	}
-	m, err := node.OfMaster(ctx, p.output, log)
+	m, err := node.OfMaster(ctx, p.data, log)
 	newest := epochs[len(epochs)-1]
 	if m.Owns || err != nil || newest.Host == history.Unrecorded {
 		return err

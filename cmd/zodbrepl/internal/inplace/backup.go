@@ -1,4 +1,4 @@
-package main
+package inplace
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 // saveLastCommits backs up Data.fs. unsaved is a failure after which the recovery goes on: a damaged or outdated
 // Data.fs, or an import that has filled the repository, is a reason to recover. No commit that is in no backup is
 // replaced without --discard.
-func (p *inPlace) saveLastCommits(ctx context.Context) (unsaved, err error) {
+func (p *Recovery) saveLastCommits(ctx context.Context) (unsaved, err error) {
 	var doc round.Result
 	switch {
 	case p.isLost(), p.stale != nil && !p.stale.hasOwnCommits:
@@ -36,12 +36,12 @@ func (p *inPlace) saveLastCommits(ctx context.Context) (unsaved, err error) {
 		return nil, nil
 	case ctx.Err() != nil, errors.Is(err, fault.Refused):
 	case doc.HasFailedToShip:
-		p.out.Logger().Warn("the last commits are in the repository, but not in every target", "err", err)
+		p.options.Log.Warn("the last commits are in the repository, but not in every target", "err", err)
 		return nil, nil
 	case p.wasInterrupted && errors.Is(err, repository.ErrWentBack):
 		return nil, nil
 	case !errors.Is(err, fault.Busy) && !errors.Is(err, fault.Usage):
-		p.out.Logger().Warn("the backup before the recovery has failed", "data", p.output, "err", err)
+		p.options.Log.Warn("the backup before the recovery has failed", "data", p.data, "err", err)
 		return err, nil
 	}
 	return nil, fault.New(nil, "cannot back up the last commits").Because(err).Keeping("Data.fs is unchanged")
@@ -68,7 +68,7 @@ func withUnsaved(refusal, unsaved error) error {
 // isRollback reports whether the recovered Data.fs is missing commits that a copy or a standby may have. Only then do
 // the backups get the consent of --replaced: after the recovery of the newest state, a target that has more must still
 // refuse.
-func (p *inPlace) isRollback(ctx context.Context, doc inPlaceDocument) bool {
+func (p *Recovery) isRollback(ctx context.Context, doc Result) bool {
 	if p.stale != nil {
 		return doc.LastTID != p.stale.Last
 	}
@@ -78,13 +78,13 @@ func (p *inPlace) isRollback(ctx context.Context, doc inPlaceDocument) bool {
 
 // settle makes a Data.fs that may have lost commits ready for ZEO and for any backup. It writes nothing into the
 // repository.
-func (p *inPlace) settle(ctx context.Context, isRollback bool) error {
-	earlier := rollback.ReadPending(ctx, p.output)
+func (p *Recovery) settle(ctx context.Context, isRollback bool) error {
+	earlier := rollback.ReadPending(ctx, p.data)
 	if err := p.expireCaches(ctx); err != nil || !isRollback {
 		return err
 	}
 
-	last, err := datafs.LastTID(ctx, p.output)
+	last, err := datafs.LastTID(ctx, p.data)
 	if err != nil {
 		return err
 	}
@@ -94,7 +94,7 @@ func (p *inPlace) settle(ctx context.Context, isRollback bool) error {
 		return nil
 	}
 	r.NeedsFull = p.stale != nil || r.HasUnsaved && transport.FindAhead(ctx, p.backup.ContinueOptions(ctx)) != nil
-	if err := r.Write(p.output); err != nil {
+	if err := r.Write(p.data); err != nil {
 		return err
 	}
 	crashpoint.At(ctx, "rollback pending")
@@ -103,33 +103,33 @@ func (p *inPlace) settle(ctx context.Context, isRollback bool) error {
 
 // expireCaches ends Data.fs with the empty transactions that make ZEO clients drop their caches. Those of an
 // interrupted run count, since they are after the horizon.
-func (p *inPlace) expireCaches(ctx context.Context) error {
-	data, err := incremental.ResolveData(p.output)
+func (p *Recovery) expireCaches(ctx context.Context) error {
+	data, err := incremental.ResolveData(p.data)
 	if err != nil {
 		return err
 	}
 	o := clientcache.Options{From: filestorage.MagicSize, Lost: p.intent.Horizon,
-		Count: clientcache.QueueSize(data, p.QueueSize)}
-	_ = datafs.WalkBack(ctx, p.output, func(t filestorage.Transaction) bool { // Expire reports an error
+		Count: clientcache.QueueSize(data, p.options.QueueSize)}
+	_ = datafs.WalkBack(ctx, p.data, func(t filestorage.Transaction) bool { // Expire reports an error
 		o.From = t.End()
 		return t.IsEmpty() && t.TID > o.Lost
 	})
-	return clientcache.Expire(ctx, p.output, o)
+	return clientcache.Expire(ctx, p.data, o)
 }
 
 // recordOnly finishes the run that has replaced a Data.fs which is in use. The new commits stay, so it never succeeds.
-func (p *inPlace) recordOnly(ctx context.Context) error {
+func (p *Recovery) recordOnly(ctx context.Context) error {
 	if ahead := p.findAhead(ctx); ahead != nil {
 		p.stale = &staleHost{Ahead: *ahead}
 	}
-	if rollback.ReadPending(ctx, p.output) == nil {
+	if rollback.ReadPending(ctx, p.data) == nil {
 		if err := p.settle(ctx, true); err != nil {
 			return err
 		}
 	}
-	if err := p.record(ctx, inPlaceDocument{IsRollback: true}); err != nil {
-		p.out.Logger().Warn("Data.fs is recovered already, and keeps the commits that were made since", "data",
-			p.output)
+	if err := p.record(ctx, Result{IsRollback: true}); err != nil {
+		p.options.Log.Warn("Data.fs is recovered already, and keeps the commits that were made since", "data",
+			p.data)
 		return err
 	}
 	return p.inUse().Keeping("that recovery is finished now, and these commits are kept and backed up").
@@ -139,18 +139,18 @@ func (p *inPlace) recordOnly(ctx context.Context) error {
 }
 
 // inUse is the refusal to guess whether the command means the interrupted recovery or a new one.
-func (p *inPlace) inUse() *fault.Error {
+func (p *Recovery) inUse() *fault.Error {
 	return fault.New(fault.Refused, "an interrupted run has recovered %s to %s, and it has commits that were made "+
-		"since", p.output, p.intent.Exact)
+		"since", p.data, p.intent.Exact)
 }
 
 // record backs up the recovered Data.fs, and ships that.
-func (p *inPlace) record(ctx context.Context, doc inPlaceDocument) error {
+func (p *Recovery) record(ctx context.Context, doc Result) error {
 	b := p.backup
 	// With the consent, a target sets its journal aside and takes the history of the repository.
 	if s := p.stale; s != nil && !(s.IsOnlyJournal && doc.IsRollback) {
 		if err := p.continueTarget(ctx, s.Ahead, doc.IsRollback); err != nil {
-			return fault.New(nil, "%s is recovered", p.output).Because(err).Keeping("no backup was removed")
+			return fault.New(nil, "%s is recovered", p.data).Because(err).Keeping("no backup was removed")
 		}
 	}
 	b.ExpectsFull = b.ExpectsFull || doc.IsRollback
@@ -161,15 +161,15 @@ func (p *inPlace) record(ctx context.Context, doc inPlaceDocument) error {
 	case err == nil:
 		return nil
 	case !p.isDone:
-		return fault.New(nil, "%s is recovered, but its backup has failed", p.output).Because(err).
+		return fault.New(nil, "%s is recovered, but its backup has failed", p.data).Because(err).
 			Keeping("the earlier backups are unchanged").
 			Remedy("keep ZEO stopped, fix the cause, and run this command again\n%s", fault.NextStep(err))
 	case backup.HasFailedToShip:
-		return fault.New(nil, "%s is recovered, but its backup has not reached every target", p.output).Because(err).
+		return fault.New(nil, "%s is recovered, but its backup has not reached every target", p.data).Because(err).
 			Keeping("the recovery is recorded in %s; the next backup ships it", b.Repository).
 			Remedy("start ZEO\n%s", fault.NextStep(err))
 	}
-	return fault.New(nil, "%s is recovered, but its backup has failed", p.output).Because(err).
+	return fault.New(nil, "%s is recovered, but its backup has failed", p.data).Because(err).
 		Keeping("the earlier backups are unchanged; the next backup that succeeds records the recovery").
 		Remedy("start ZEO; the site has no new backups until the cause is fixed\n%s", fault.NextStep(err))
 }

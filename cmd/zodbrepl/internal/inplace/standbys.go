@@ -1,4 +1,4 @@
-package main
+package inplace
 
 import (
 	"context"
@@ -15,12 +15,12 @@ import (
 )
 
 // ownLog returns the log of the repository. The backup reports why it cannot be read.
-func (p *inPlace) ownLog(ctx context.Context) history.Sight {
+func (p *Recovery) ownLog(ctx context.Context) history.Sight {
 	return repository.ReadLog(p.backup.Repository).Sight(ctx, history.Line{}, history.Hint{})
 }
 
 // standbyHosts returns the hosts of the standbys that report to the repository or to a target that can be read.
-func (p *inPlace) standbyHosts(ctx context.Context) (hosts []string) {
+func (p *Recovery) standbyHosts(ctx context.Context) (hosts []string) {
 	var mu sync.Mutex
 	var all []repository.StandbyStatus
 	read := func(place backend.Place) error {
@@ -45,7 +45,7 @@ func (p *inPlace) standbyHosts(ctx context.Context) (hosts []string) {
 }
 
 // inEachTarget calls do for all targets at once, with a short timeout, and logs each failure as information.
-func (p *inPlace) inEachTarget(failed string, do func(backend.Place) error) {
+func (p *Recovery) inEachTarget(failed string, do func(backend.Place) error) {
 	to := p.backup.Connect
 	to.Timeout = app.ShortPatience
 	to.MayBegin = false
@@ -59,7 +59,7 @@ func (p *inPlace) inEachTarget(failed string, do func(backend.Place) error) {
 				err = do(place)
 			}
 			if err != nil {
-				p.out.Logger().Info(failed, "target", transport.TargetName(where), "err", err)
+				p.options.Log.Info(failed, "target", transport.TargetName(where), "err", err)
 			}
 		})
 	}
