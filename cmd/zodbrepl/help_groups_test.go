@@ -1,7 +1,9 @@
 package main
 
 import (
+	"maps"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -28,13 +30,70 @@ func TestEveryCommandIsListedUnderOneTask(t *testing.T) {
 	for _, c := range app.AllCommands {
 		names = append(names, c.Name)
 	}
-	_, help, _ := runHere(t, "--help")
+	code, help, _ := runHere(t, "help", "commands")
+	require.Zero(t, code)
 	_, list, _ := strings.Cut(help, "\nCOMMANDS:")
 	require.ElementsMatch(t, names, matches(`(?m)^   ([a-z-]+)  +\S`, list))
 	require.True(t, strings.HasPrefix(list, "\n  Back up:\n   backup "), list)
+}
+
+func TestTheHelpShowsTheUsualCommandsOnOneScreenAndNamesTheOthers(t *testing.T) {
+	usual := strings.Fields("init run status check backup recover drill prune repair promote rejoin serve ls find " +
+		"show dump watch")
+	var others []string
+	for _, c := range app.AllCommands {
+		if !slices.Contains(usual, c.Name) {
+			others = append(others, c.Name)
+		}
+	}
+
+	code, help, _ := runHere(t, "--help")
+	require.Zero(t, code)
+	require.LessOrEqual(t, strings.Count(help, "\n"), 26, help)
+	require.ElementsMatch(t, usual, matches(`(?m)^   ([a-z-]+)  +\S`, help))
+	named := matches(`\nOther commands: ((?:.+\n){1,2})\n`, help)
+	require.Len(t, named, 1, help)
+	require.ElementsMatch(t, others, matches(`([a-z-]+)`, named[0]))
+	require.Contains(t, help, "zodbrepl help commands")
+	require.Contains(t, help, "zodbrepl help options")
+
 	for _, args := range [][]string{{}, {"-h"}, {"help"}} {
 		_, same, _ := runHere(t, args...)
 		require.Equal(t, help, same, args)
+	}
+}
+
+func TestTheHelpSaysThatServeOpensAPastMoment(t *testing.T) {
+	_, help, _ := runHere(t, "--help")
+	require.Regexp(t, `(?m)^   serve +.*past moment`, help)
+}
+
+// namedOptions returns the shared options that the help of a command names without a description.
+func namedOptions(help string) []string {
+	lines := matches(`\n  Shared options, which zodbrepl help options describes:\n((?:   --.*\n){1,2})$`, help)
+	return matches(`--([a-z-]+)`, strings.Join(lines, ""))
+}
+
+func TestTheOptionsOfNearlyEveryCommandAreDescribedOnce(t *testing.T) {
+	code, topic, _ := runHere(t, "help", "options")
+	require.Zero(t, code)
+	shared := matches(optionName, topic)
+	require.Len(t, shared, 8)
+
+	naming := map[string]int{}
+	for _, c := range withOwnHelp() {
+		_, help, _ := runHere(t, c.Name, "--help")
+		for _, name := range namedOptions(help) {
+			naming[name]++
+		}
+		// Only an option with another meaning in this command may have a description.
+		for _, description := range matches(`(?m)^(       --.*\n(?: {32}.*\n)*)`, topic) {
+			require.NotContains(t, help, description, c.Name)
+		}
+	}
+	require.ElementsMatch(t, shared, slices.Collect(maps.Keys(naming)))
+	for name, count := range naming {
+		require.Greater(t, count, len(app.AllCommands)*2/3, "few commands have --%s", name)
 	}
 }
 
@@ -79,7 +138,7 @@ func TestTheFullHelpHasEveryOptionInOneGroup(t *testing.T) {
 				names = append(names, f.Names()[0])
 			}
 			_, help, _ := runHere(t, c.Name, "--help")
-			require.ElementsMatch(t, names, matches(optionName, help))
+			require.ElementsMatch(t, names, append(matches(optionName, help), namedOptions(help)...))
 			for _, args := range [][]string{{"help", c.Name}, {"h", c.Name}, {"--help", c.Name}} {
 				_, same, _ := runHere(t, args...)
 				require.Equal(t, help, same, args)

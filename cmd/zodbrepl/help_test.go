@@ -95,7 +95,7 @@ func TestHelpHasAnExampleAndTheExitCodes(t *testing.T) {
 			for _, f := range flagsOf(c) {
 				doc := f.(cli.DocGenerationFlag)
 				require.NotEmpty(t, doc.GetUsage(), "%s", f.Names())
-				require.Regexp(t, "(?m)^   (-[a-zA-Z], |    )--"+f.Names()[0]+"( |$)", stdout)
+				require.Contains(t, append(matches(optionName, stdout), namedOptions(stdout)...), f.Names()[0])
 				if isLike(f, app.ListFlag(nil, "", "")) {
 					require.Contains(t, doc.GetUsage(), "may be repeated")
 				}
@@ -112,6 +112,8 @@ func TestHelpIsPlainAndNarrow(t *testing.T) {
 	vague = regexp.MustCompile(vague.String() +
 		`|\b(lacks?|brings?|room|trouble|behind|proves?|ends with|other means|an? full[.,:;])`)
 	checkHelp(t, vague, "--help")
+	checkHelp(t, vague, "help", "commands")
+	checkHelp(t, vague, "help", "options")
 	for _, c := range withOwnHelp() {
 		checkHelp(t, vague, c.Name, "--help")
 	}

@@ -36,7 +36,8 @@ func TestTheManualNamesEveryOption(t *testing.T) {
 	pages := read(t).manual("1.0", time.Unix(0, 0))
 	options := regexp.MustCompile(`(?m)^   (?:-\w, |    )(--[a-z-]+)`)
 	seen := 0
-	for _, m := range regexp.MustCompile(`(?m)^   ([a-z-]+)  `).FindAllStringSubmatch(output(t, "--help"), -1) {
+	commands := output(t, "help", "commands")
+	for _, m := range regexp.MustCompile(`(?m)^   ([a-z-]+)  `).FindAllStringSubmatch(commands, -1) {
 		page := strings.ReplaceAll(string(pages["zodbrepl-"+m[1]+".1"]), `\-`, "-")
 		require.Contains(t, string(pages["zodbrepl.1"]), roff("zodbrepl-"+m[1])+" (1)\n")
 		for _, o := range options.FindAllStringSubmatch(output(t, m[1], "--help"), -1) {
@@ -54,8 +55,24 @@ func TestTheManualHasTheGroupsAsSubsections(t *testing.T) {
 	require.Equal(t, 1, strings.Count(backup, ".SH OPTIONS\n"))
 	titles := regexp.MustCompile(`(?m)^  (\w.*):$`).FindAllStringSubmatch(output(t, "backup", "--help"), -1)
 	require.Greater(t, len(titles), 5)
-	for _, m := range titles {
+	for _, m := range titles[:len(titles)-1] { // the last group has only the names of the shared options
 		require.Contains(t, backup, "\n.SS \""+m[1]+"\"\n.TP\n")
+	}
+}
+
+func TestOnlyTheMainPageDescribesTheSharedOptions(t *testing.T) {
+	pages := read(t).manual("1.0", time.Unix(0, 0))
+	main, backup := string(pages["zodbrepl.1"]), string(pages["zodbrepl-backup.1"])
+	require.Equal(t, 1, strings.Count(main, ".SH OPTIONS\n"))
+	_, named, _ := strings.Cut(backup, "\n.SS \"Shared options")
+
+	shared := readOptions(output(t, "help", "options"))
+	require.Len(t, shared, 8)
+	for _, o := range shared {
+		item := ".TP\n\\fB" + roff("--"+o.name) + `\fR`
+		require.Contains(t, main, item)
+		require.NotContains(t, backup, item)
+		require.Contains(t, named, roff("--"+o.name))
 	}
 }
 
@@ -65,8 +82,11 @@ func TestBashCompletes(t *testing.T) {
 	for line, want := range map[string]string{
 		"zodbrepl ba":              "backup",
 		"zodbrepl backup --dee":    "--deep",
-		"zodbrepl backup --para":   "--parallel", // in the last group
-		"zodbrepl backup -r /srv/": "",           // a path, which readline completes
+		"zodbrepl backup --para":   "--parallel",    // in the last group
+		"zodbrepl backup --ssh":    "--ssh-command", // a shared option
+		"zodbrepl version --ssh":   "",
+		"zodbrepl insp":            "inspect", // not a usual command
+		"zodbrepl backup -r /srv/": "",        // a path, which readline completes
 		"zodbrepl config ex":       "example",
 		"zodbrepl repozo --kill":   "--kill-old-on-full",
 	} {

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -10,6 +11,7 @@ import (
 type program struct {
 	summary, usage string
 	commands       []command
+	shared         string // the descriptions of the options that the help of a command only names
 }
 
 type command struct {
@@ -29,17 +31,23 @@ type option struct {
 var (
 	optionLine  = regexp.MustCompile(`^   (?:-(\w), |    )--([a-z-]+)(?: (\S+(?: \S+)*))?(?:  +(\S.*))?$`)
 	commandLine = regexp.MustCompile(`^   ([a-z-]+) +(\S.*)$`)
-	groupLine   = regexp.MustCompile(`^  ([A-Z].*):$`) // a heading among commands or options
+	groupLine   = regexp.MustCompile(`^  ([A-Z].*):$`)                       // a heading among commands or options
+	namesLine   = regexp.MustCompile(`(?m)^   --[a-z-]+(?:, --[a-z-]+)*,?$`) // of shared options
 	choices     = regexp.MustCompile(`[a-z]+(\|[a-z]+)+`)
 )
 
 // readHelp reads the help texts. run runs the program and returns its output.
 func readHelp(run func(args ...string) (string, error)) (program, error) {
-	text, err := run("--help")
+	text, err := run("help", "commands")
 	if err != nil {
 		return program{}, err
 	}
-	p := program{summary: summary(text), usage: section(text, "USAGE")}
+	shared, err := run("help", "options")
+	if err != nil {
+		return program{}, err
+	}
+
+	p := program{summary: summary(text), usage: section(text, "USAGE"), shared: shared}
 	group := ""
 	for line := range strings.SplitSeq(section(text, "COMMANDS"), "\n") {
 		if m := groupLine.FindStringSubmatch(line); m != nil {
@@ -61,7 +69,7 @@ func readHelp(run func(args ...string) (string, error)) (program, error) {
 		} else { // repozo has a text of its own
 			c.usage, c.text = "zodbrepl "+c.name+" [options]", help
 		}
-		c.options = readOptions(c.text)
+		c.options = append(readOptions(c.text), namedOptions(c.text, shared)...)
 		if len(c.options) == 0 {
 			return p, fmt.Errorf("the help of %s has no options", c.name)
 		}
@@ -99,6 +107,12 @@ func readOptions(text string) (options []option) {
 		}
 	}
 	return options
+}
+
+// namedOptions returns the shared options that the text of a command names, with their descriptions.
+func namedOptions(text, shared string) []option {
+	names := strings.Fields(strings.ReplaceAll(strings.Join(namesLine.FindAllString(text, -1), " "), ",", ""))
+	return slices.DeleteFunc(readOptions(shared), func(o option) bool { return !slices.Contains(names, "--"+o.name) })
 }
 
 // deep is the least indentation of the further lines of an option.

@@ -25,11 +25,20 @@ func (p program) manual(version string, made time.Time) map[string][]byte {
 		page("zodbrepl "+c.name, c.summary, c.usage, body(c.text)+".SH SEE ALSO\n.BR zodbrepl (1)\n")
 	}
 	usage, _, _ := strings.Cut(strings.TrimSpace(p.usage), "\n")
-	page("zodbrepl", p.summary, usage, list+".SH FILES\n.TP\n.I /etc/zodbrepl/zodbrepl.yaml\n"+
+	page("zodbrepl", p.summary, usage, list+sharedOptions(p.shared)+
+		".SH FILES\n.TP\n.I /etc/zodbrepl/zodbrepl.yaml\n"+
 		"the databases of this host; see\n.BR zodbrepl\\-config (1)\n.TP\n.I /usr/share/doc/zodbrepl\n"+
 		"the manual, with its index in docs/README.md, and examples for cron, keepalived, polkit and systemd\n")
 	return pages
 }
+
+// sharedOptions returns the section OPTIONS of the main page, which begins with the introduction of the help text.
+func sharedOptions(help string) string {
+	introduction, options, _ := strings.Cut(help, "\nOPTIONS:\n")
+	return optionsHeading + body(introduction) + strings.TrimPrefix(body(options), optionsHeading)
+}
+
+const optionsHeading = ".SH OPTIONS\n"
 
 func subsection(title string) string { return `.SS "` + roff(title) + "\"\n" }
 
@@ -57,7 +66,7 @@ func body(text string) string {
 			continue
 		case m != nil:
 			if !options {
-				begin(none, ".SH OPTIONS\n")
+				begin(none, optionsHeading)
 			}
 			options = true
 			begin(item, ".TP\n")
@@ -70,6 +79,10 @@ func body(text string) string {
 			}
 			b.WriteString("\n")
 			line = m[4]
+		case options && namesLine.MatchString(line):
+			if in != filled {
+				begin(filled, ".PP\n")
+			}
 		case strings.HasPrefix(line, " - "):
 			begin(item, ".IP \\(bu 2\n")
 			line = line[3:]

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -13,6 +14,7 @@ var (
 	commandLine = regexp.MustCompile(`(?m)^ +([a-z][a-z-]*)(?:, [a-z]+)*  +\S`)
 	usageLine   = regexp.MustCompile(`(?m)^ +zodbrepl [a-z-]+ \[options\](.*)$`)
 	exitLine    = regexp.MustCompile(`(?m)^ +(\d+)  ([^:,;\n]+)`)
+	namesLine   = regexp.MustCompile(`(?m)^   --[a-z-]+(?:, --[a-z-]+)*,?$`) // of shared options
 	// An option, the placeholder of its value, and its description with the deeply indented lines that continue it.
 	optionLines = regexp.MustCompile(`(?m)^   (?:(-\w), |    )(--[a-z0-9-]+)( \S)?(.*(?:\n {20,}.*)*)`)
 )
@@ -22,9 +24,32 @@ func (e *extractor) help(ctx context.Context, command ...string) (string, error)
 	return e.run(ctx, append(command, "--help")...)
 }
 
+// overview returns the list of all commands, and the descriptions of the options that a command's help only names.
+// A release without these topics lists all commands in its help, and describes each option with its command.
+func (e *extractor) overview(ctx context.Context) (commands, shared string, err error) {
+	commands, code := e.try(ctx, "help", "commands")
+	if code != 0 {
+		commands, err = e.help(ctx)
+		return commands, "", err
+	}
+	shared, err = e.run(ctx, "help", "options")
+	return commands, shared, err
+}
+
+// namedOptions returns the descriptions of the shared options that the help of a command names.
+func namedOptions(help, shared string) (text string) {
+	names := strings.Fields(strings.ReplaceAll(strings.Join(namesLine.FindAllString(help, -1), " "), ",", ""))
+	for _, m := range optionLines.FindAllStringSubmatch(shared, -1) {
+		if slices.Contains(names, m[2]) {
+			text += m[0] + "\n"
+		}
+	}
+	return text
+}
+
 // commands reads the help texts, which the program generates from its commands and options.
 func (e *extractor) commands(ctx context.Context) error {
-	text, err := e.help(ctx)
+	text, shared, err := e.overview(ctx)
 	if err != nil {
 		return err
 	}
@@ -39,7 +64,7 @@ func (e *extractor) commands(ctx context.Context) error {
 		}
 		e.add("command " + name)
 		e.arguments(name, text)
-		e.options(ctx, name, text)
+		e.options(ctx, name, text+namedOptions(text, shared))
 		_, codes, _ := strings.Cut(text, "Exit codes:")
 		for _, m := range exitLine.FindAllStringSubmatch(codes, -1) {
 			e.add("exit "+name+" "+m[1], m[2])

@@ -2,6 +2,7 @@ package app
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -38,10 +39,30 @@ func askedHelp(args []string) helpKind {
 	return kind
 }
 
-// programHelp returns the help text of zodbrepl itself.
+// helpTopics are what the command help explains besides the commands.
+var helpTopics = map[string]func() string{"commands": commandsHelp, "options": sharedOptionsHelp}
+
+// programHelp returns the help text of zodbrepl itself, which fits a screen.
 func programHelp() string {
-	var b strings.Builder
-	b.WriteString(`NAME:
+	var others []string
+	for _, c := range AllCommands {
+		if !HasWord(usualCommands, c.Name) {
+			others = append(others, c.Name)
+		}
+	}
+	slices.Sort(others)
+
+	return "zodbrepl - backup and replication for ZODB\n\nCOMMANDS:\n" + commandList(usualCommands) + "\n" +
+		strings.Join(ui.Wrap("Other commands: "+strings.Join(others, ", "), helpWidth), "\n") + `
+
+zodbrepl COMMAND -h shows an example, and --help the options and exit codes.
+zodbrepl help commands lists all commands, zodbrepl help options shared options.
+`
+}
+
+// commandsHelp returns the list of all commands by task.
+func commandsHelp() string {
+	text := `NAME:
    zodbrepl - backup and replication for ZODB
 
 USAGE:
@@ -51,15 +72,33 @@ USAGE:
    zodbrepl COMMAND --help shows all its options and its exit codes.
    Options may also stand before the command, and after its arguments.
 
-COMMANDS:`)
+COMMANDS:`
 	for _, g := range commandGroups {
-		fmt.Fprintf(&b, "\n  %s:\n", g.Title)
-		for name := range strings.FieldsSeq(g.Names) {
-			fmt.Fprintf(&b, "   %-9s %s\n", name, FindCommand(name).Usage)
-		}
+		text += "\n  " + g.Title + ":\n" + commandList(g.Names)
 	}
-	b.WriteString("   help, h   show this list, or the full help of a command\n")
+	return text + "   help, h   show the usual commands, or the full help of a command\n"
+}
+
+// commandList returns a line for each of the names, which are separated by spaces.
+func commandList(names string) string {
+	var b strings.Builder
+	for name := range strings.FieldsSeq(names) {
+		fmt.Fprintf(&b, "   %-9s %s\n", name, FindCommand(name).Usage)
+	}
 	return b.String()
+}
+
+// sharedOptionsHelp returns the descriptions of the options that nearly every command has.
+func sharedOptionsHelp() string {
+	text := `Nearly every command has these options. The --help of a command names those that
+it takes, and describes one only if it has another meaning there.
+
+OPTIONS:
+`
+	for _, f := range sharedFlags() {
+		text += optionHelp(f)
+	}
+	return text
 }
 
 // synopsis returns the form of the command line.
@@ -89,7 +128,7 @@ func (c *Command) help() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "NAME:\n   zodbrepl %s - %s\n\nUSAGE:\n   %s\n\nDESCRIPTION:\n%s\n\nOPTIONS:\n", c.Name, c.Usage,
 		c.synopsis(), indent(c.description(), 3))
-	own, grouped := c.groupedFlags()
+	own, grouped, shared := c.groupedFlags()
 	help := &cli.BoolFlag{Name: "help", Aliases: []string{"h"}, Usage: "show this help; -h shows a summary"}
 	for _, f := range append(own, help) {
 		b.WriteString(optionHelp(f))
@@ -101,6 +140,11 @@ func (c *Command) help() string {
 		for _, f := range flags {
 			b.WriteString(optionHelp(f))
 		}
+	}
+	if len(shared) > 0 {
+		names := ui.Wrap(strings.Join(shared, ", "), helpWidth-3)
+		fmt.Fprintf(&b, "\n  Shared options, which zodbrepl help options describes:\n%s\n",
+			indent(strings.Join(names, "\n"), 3))
 	}
 	return b.String()
 }

@@ -10,7 +10,11 @@ import (
 // group is a part of a list in the help: its heading, and the names in it, separated by spaces.
 type group struct{ Title, Names string }
 
-// commandGroups are the commands by task.
+// usualCommands are those that a usual site needs: for backups, for a standby, and to look inside.
+const usualCommands = "init run status check backup recover drill prune repair watch promote rejoin " +
+	"serve ls find show dump"
+
+// commandGroups are all commands by task.
 var commandGroups = []group{
 	{"Back up", "backup run ship prune retire"},
 	{"Recover and verify", "recover export list log verify drill repair"},
@@ -30,13 +34,11 @@ var OptionGroups = []group{
 		"max-audit-age max-copy-verify-age min-free min-free-for"},
 	{"HTTP", "http refresh public " + ForHTTP},
 	{"ZEO clients", "zeo zeo-blobs invalidation-queue-size " + ForZEO},
-	{"Resources", "jobs nice limit-rate"},
+	{"Resources", "jobs nice"},
 	{"Hooks and notifications", "before after before-replay after-replay after-promote on-failure webhook notify " +
 		"ping hook-timeout"},
-	{"Encryption", "key"},
-	{"SSH", "accept-new-host-key ssh-command"},
-	{"Output and logging", "json verbose log-format log-level"},
-	{"Configuration", "storage config parallel node-name time-zone"},
+	{"Output", "json verbose"},
+	{"Configuration", "storage config parallel"},
 }
 
 // has reports whether the group has that option of a command.
@@ -45,15 +47,26 @@ func (g group) has(c *Command, f cli.Flag) bool {
 	return HasWord(g.Names, cmp.Or(pairsIn(c.ListedWith)[name], name))
 }
 
-// groupedFlags returns the flags of a command that are in no group, and those of each of OptionGroups.
-func (c *Command) groupedFlags() (own []cli.Flag, grouped [][]cli.Flag) {
+// sharedFlags returns the flags that nearly every command has, and that a usual command line does not need.
+func sharedFlags() []cli.Flag {
+	c := &Common{}
+	return append(c.WithPlace(), nodeNameFlag(&c.NodeName), c.TimeZoneFlag())
+}
+
+// groupedFlags returns the flags of a command that are in no group, those of each of OptionGroups, and the names of
+// those that are among sharedFlags. A flag that has the name of a shared one, but another description, is not.
+func (c *Command) groupedFlags() (own []cli.Flag, grouped [][]cli.Flag, shared []string) {
 	grouped = make([][]cli.Flag, len(OptionGroups))
+	standard := sharedFlags()
 	for _, f := range c.FlagsOf(c.Options()) {
-		if i := slices.IndexFunc(OptionGroups, func(g group) bool { return g.has(c, f) }); i >= 0 {
+		name, _ := namesOf(f)
+		if s := FindFlag(standard, name); s != nil && optionHelp(s) == optionHelp(f) {
+			shared = append(shared, "--"+name)
+		} else if i := slices.IndexFunc(OptionGroups, func(g group) bool { return g.has(c, f) }); i >= 0 {
 			grouped[i] = append(grouped[i], f)
 		} else {
 			own = append(own, f)
 		}
 	}
-	return own, grouped
+	return own, grouped, shared
 }
