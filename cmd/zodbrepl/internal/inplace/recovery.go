@@ -32,7 +32,7 @@ type Recovery struct {
 	intent rollback.Intent // of this run, or of the interrupted one that it continues
 	unlock func() error    // releases ZODB's lock; nil: it is not held
 
-	hasIntent bool // it may be stored
+	hasIntent bool // the intent may be on disk
 	// isUnfinished: this run or an earlier one may have replaced Data.fs, so the intent must outlast a failure.
 	isUnfinished   bool
 	wasInterrupted bool // an earlier run has left its intent
@@ -42,7 +42,7 @@ type Recovery struct {
 
 	uncompared *moment.Value // the recovery point whose blobs compareBlobs reads; nil: there is nothing to read
 
-	isRehearsal bool       // it only locates the recovery point
+	isRehearsal bool       // the run only locates the recovery point
 	stale       *staleHost // nil: no target has backups that Data.fs is missing
 }
 

@@ -1,7 +1,7 @@
 // Package lostwork finds the items that a rollback or a failover gives up, and suggests the commands that get an
 // earlier state of an item back.
 //
-//	work := lostwork.Find(ctx, browse.Request{}, "Data.fs", lastKept)
+//	work := lostwork.Find(ctx, request, "Data.fs", lastKept)
 //	lostwork.AddCommands(work, []any{"-f", saved})
 //
 // The search only reads. It is limited in time, and no content of the database makes it fail.

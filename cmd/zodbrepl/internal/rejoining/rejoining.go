@@ -105,10 +105,11 @@ func forgetRecovery(data string) error {
 
 // pauseService makes the service release ZODB's lock, where that helps. Otherwise rejoin refuses the holder.
 func (o Options) pauseService(ctx context.Context) (resume func(), err error) {
-	st, _, _ := node.ReadState(ctx, o.DB.Data) // rejoin reports the error
+	data := o.DB.Data
+	st, _, _ := node.ReadState(ctx, data) // rejoin reports the error
 	// On a master only a server has the lock, and the backups of its commits must go on.
-	if service.Runs(o.DB.Data) && (st.Role == node.Standby || !o.Rejoin.DryRun && filestorage.CheckLock(o.DB.Data) == nil) {
-		return service.Pause(ctx, o.DB.Data, "rejoin")
+	if service.Runs(data) && (st.Role == node.Standby || !o.Rejoin.DryRun && filestorage.CheckLock(data) == nil) {
+		return service.Pause(ctx, data, "rejoin")
 	}
 	return func() {}, nil
 }
