@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
+	"zodbrepl/cmd/zodbrepl/internal/siterepair"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
@@ -16,9 +17,6 @@ import (
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/integrity"
 )
-
-const convertStep = "if the database comes from Python 2, stop the server and convert its records with " +
-	"zodbupdate --convert-py3"
 
 // checkObjects examines the objects of a file whose structure is sound.
 func (o *checkFSOptions) checkObjects(ctx context.Context, state *objects.State,
@@ -61,11 +59,11 @@ func (o *checkFSOptions) settleObjects(ctx context.Context, out *ui.Console, rec
 			return nil
 		}
 		if r.Problems[i].Unconverted {
-			next = fault.Stepf("%s\n%s", convertStep, next)
+			next = fault.Stepf("%s\n%s", siterepair.ConvertStep, next)
 		}
 		return fault.New(fault.Corrupt, "%s has %s; the first: %s", o.Data, what, r.Problems[i]).Remedy("%s", next)
 	}
-	inside := lostObjectsStep(o.repair())
+	inside := siterepair.LostObjectsStep(o.repair())
 	unreadable := problem(objects.Unreadable, fault.Count(r.Unreadable, "unreadable object"), inside)
 	dangling := problem(objects.Missing, "references to "+fault.Count(r.Missing, "missing object"), inside)
 	blobs := problem(objects.MissingBlob, fault.Count(r.MissingBlobs, "blob")+" without a file",

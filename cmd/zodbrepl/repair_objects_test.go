@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/siterepair"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/fixtures"
@@ -89,7 +90,7 @@ func TestRepairListsEveryLostObjectAndChangesNothingInADryRun(t *testing.T) {
 	var stdout bytes.Buffer
 	require.Equal(t, 4, run(s.with("zodbrepl", "repair", "--dry-run", "--json"), &stdout, io.Discard))
 	require.NoError(t, checkJSON("repair", stdout.Bytes()))
-	var doc repairDocument
+	var doc siterepair.Result
 	require.NoError(t, json.Unmarshal(stdout.Bytes(), &doc))
 	require.False(t, doc.OK)
 	require.True(t, doc.IsSearched)

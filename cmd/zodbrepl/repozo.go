@@ -16,6 +16,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/round"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/cmd/zodbrepl/internal/verification"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/history"
@@ -184,7 +185,7 @@ func (r *repozo) verifyAll(ctx context.Context) error {
 	res, err := verify.Repository(ctx, r.dir,
 		verify.Options{Quick: r.quick, Record: r.hasLog(), Each: checks.take, Log: r.log})
 	if err != nil || r.verbose {
-		return cmp.Or(err, checks.print(r.stderr, verifyDocument{Result: res}))
+		return cmp.Or(err, checks.print(r.stderr, verification.Result{Result: res}))
 	}
 	return err
 }

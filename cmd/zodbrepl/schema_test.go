@@ -24,6 +24,8 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/round"
 	"zodbrepl/cmd/zodbrepl/internal/setup"
+	"zodbrepl/cmd/zodbrepl/internal/siterepair"
+	"zodbrepl/cmd/zodbrepl/internal/verification"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/copies/retire"
 	"zodbrepl/incremental/repository"
@@ -76,14 +78,14 @@ var documents = map[string][]any{
 	"prune":    {prune.Result{}},
 	"recover":  {inplace.Result{}},
 	"rejoin":   {rejoinDocument{}},
-	"repair":   {repairDocument{}},
+	"repair":   {siterepair.Result{}},
 	"retire":   {retire.Result{}},
 	"show":     {itemhistory.Result{}},
 	"role":     {monitor.RoleReport{}},
 	"serve":    {monitor.Sites{}},
 	"ship":     {[]transport.TargetResult{}},
 	"status":   {monitor.Status{}},
-	"verify":   {verifyDocument{}},
+	"verify":   {verification.Result{}},
 	"version":  {versionDocument{}},
 	"wait":     {waitDocument{}},
 	"watch":    {standby.WatchResult{}},
@@ -130,8 +132,9 @@ func (r *reflection) value(t reflect.Type) object {
 }
 
 // releasedNames gives a type the name that it has in the released schemas.
-var releasedNames = strings.NewReplacer("main.verifyDocument", "incremental.VerifyResult",
-	"main.repairDocument", "repair.Result", "main.rejoinDocument", "rejoin.Result",
+var releasedNames = strings.NewReplacer("verification.Result", "incremental.VerifyResult",
+	"verification.CopyCheck", "copyCheck", "siterepair.Result", "repair.Result",
+	"main.rejoinDocument", "rejoin.Result",
 	"prune.Result", "incremental.PruneResult", "inplace.Result", "restore.RecoverResult",
 	"inplace.UndoneWork", "undoneWork",
 	"main.exportDocument", "export.Result", "round.Result", "backupDocument",

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/cmd/zodbrepl/internal/verification"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/incremental/scrub"
 	"zodbrepl/incremental/verify"
@@ -19,7 +20,7 @@ func TestASpooledDocumentHasTheBytesOfTheWholeOne(t *testing.T) {
 		var listed ui.Spool
 		checks := incrementChecks{json: true}
 		listing := repository.Listing{Lineage: "one", Problems: []string{odd}}
-		doc := verifyDocument{Data: &scrub.Report{}}
+		doc := verification.Result{Data: &scrub.Report{}}
 		for n, length := range lengths {
 			var l repository.ListedChain
 			var c verify.ChainResult

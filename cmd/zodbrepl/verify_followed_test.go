@@ -22,6 +22,8 @@ import (
 	"zodbrepl/internal/testing/testkit"
 )
 
+const nextRun = "the next run continues"
+
 // followedSite is a meteredSite whose standby has a configuration.
 type followedSite struct {
 	*meteredSite

@@ -1,4 +1,4 @@
-package main
+package siterepair
 
 import (
 	"errors"
@@ -20,24 +20,28 @@ const maxNamedObjects = 20
 // objectList is the file that the operator fills with the result of repair in JSON.
 const objectList = "lost-objects.json"
 
-// lostObjectsStep is the next step of any command that finds missing or unreadable objects.
-func lostObjectsStep(repair fault.Command) fault.Step {
+// ConvertStep is the next step for objects that only Python 2 can read.
+const ConvertStep = "if the database comes from Python 2, stop the server and convert its records with " +
+	"zodbupdate --convert-py3"
+
+// LostObjectsStep is the next step of any command that finds missing or unreadable objects.
+func LostObjectsStep(repair fault.Command) fault.Step {
 	return fault.Stepf("restore damaged bytes, and get the command that stores lost objects again: %s", repair)
 }
 
 // advise sets the next step for the lost objects, and the command of the script.
-func (s objectSearch) advise(l *lostObjects) {
+func (s objectSearch) advise(l *LostObjects) {
 	if l.isStandby {
-		l.next = fault.Text("a standby takes no commits: run zodbrepl repair on the master, which has the same " +
+		l.Next = fault.Text("a standby takes no commits: run zodbrepl repair on the master, which has the same " +
 			"objects; when its commit has arrived here, repeat this command")
 		return
 	}
-	if !l.IsSearched && len(l.failures) == 0 {
-		l.next = fault.Text("to search the backups for these objects, repeat this command after the repair")
+	if !l.IsSearched && len(l.Failures) == 0 {
+		l.Next = fault.Text("to search the backups for these objects, repeat this command after the repair")
 		return
 	}
 
-	steps := s.unreadSteps(l.failures)
+	steps := s.unreadSteps(l.Failures)
 	found := slices.DeleteFunc(slices.Clone(l.Lost), func(o *lostobjects.Object) bool { return o.Whole == 0 })
 	if len(found) > 0 {
 		script, step := s.restoreStep(found, l.Lost)
@@ -62,7 +66,7 @@ func (s objectSearch) advise(l *lostObjects) {
 			"before the next one, copy its item in the site and delete the original, or set pack-gc to false"))
 	}
 
-	l.next = joinSteps(steps).Map(s.Advisor().Complete)
+	l.Next = joinSteps(steps).Map(s.Complete)
 }
 
 func joinSteps(steps []fault.Step) (all fault.Step) {
@@ -79,7 +83,7 @@ func joinSteps(steps []fault.Step) (all fault.Step) {
 // unreadSteps warns of the copies that could not be searched, and returns the steps that search them.
 func (s objectSearch) unreadSteps(failures []lostobjects.Failure) (steps []fault.Step) {
 	for _, f := range failures {
-		s.out.Logger().Warn("a copy could not be searched for the lost objects", "target", f.Source, "err", f.Err)
+		s.Log.Warn("a copy could not be searched for the lost objects", "target", f.Source, "err", f.Err)
 
 		again := fault.Stepf("correct the error of that warning, and repeat this command")
 		if errors.Is(f.Err, backend.ErrSealed) {
@@ -93,12 +97,11 @@ func (s objectSearch) unreadSteps(failures []lostobjects.Failure) (steps []fault
 // restoreStep returns the command of the script for the found ones of all lost objects, and the step that has it.
 func (s objectSearch) restoreStep(found, all []*lostobjects.Object) (fault.Command, fault.Step) {
 	const purpose = "to store the whole states again, check the plan of this command, and repeat it with --commit"
-	complete := s.Advisor().Complete
 	script := sitescript.RestoreObjects(sitescript.LiveOptions(s.Data, site.Absolute(s.Blobs))...)
 
 	isElsewhere := func(o *lostobjects.Object) bool { return o.Copy != found[0].Copy }
 	if len(found) > maxNamedObjects || slices.ContainsFunc(found, isElsewhere) {
-		script = complete(script.With("--list", objectList))
+		script = s.Complete(script.With("--list", objectList))
 		list := fault.Run("repair", "--dry-run", "--json", "-f", s.Data, "-r", s.copies[0].Place)
 		if s.From != "" {
 			list = list.With("--from", s.copies[1].Place)
@@ -128,7 +131,7 @@ func (s objectSearch) restoreStep(found, all []*lostobjects.Object) (fault.Comma
 	if found[0].Copy != "" {
 		script = script.With("-r", found[0].Copy)
 	}
-	script = complete(script)
+	script = s.Complete(script)
 	return script, fault.Stepf("%s: %s", purpose, script)
 }
 

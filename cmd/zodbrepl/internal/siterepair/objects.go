@@ -1,27 +1,23 @@
-package main
+package siterepair
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/references"
 	"zodbrepl/cmd/zodbrepl/internal/site"
-	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/integrity/lostobjects"
 	"zodbrepl/restore/node"
 )
 
-// lostObjects is the part of the result of repair that is about the objects which ZODB cannot load.
-type lostObjects struct {
+// LostObjects is the part of the result of repair that is about the objects which ZODB cannot load.
+type LostObjects struct {
 	Lost        []*lostobjects.Object `json:"lost_objects,omitempty"`
 	Unconverted int64                 `json:"unconverted_object_count,omitempty"`
 	// IsSearched reports that every backup which may have a state of the objects was read.
@@ -29,15 +25,17 @@ type lostObjects struct {
 	// Command stores the whole states again.
 	Command string `json:"restore_command,omitempty"`
 
+	// Failures has the copies that could not be searched.
+	Failures []lostobjects.Failure `json:"-"`
+	// Next is the next step. The error of the repair has it too, unless all objects are accepted.
+	Next fault.Step `json:"-"`
+
 	isStandby bool
-	failures  []lostobjects.Failure
-	next      fault.Step
 }
 
 // objectSearch is one examination of the objects of the Data.fs of a repair.
 type objectSearch struct {
-	*repairOptions
-	out    *ui.Console
+	Options
 	copies site.Copies
 	// hasRepaired reports that the run has found other work. Then accepted references alone are not worth a search.
 	hasRepaired bool
@@ -45,7 +43,7 @@ type objectSearch struct {
 
 // run lists the lost objects with their newest whole states, and settles the findings about them. The error is
 // fault.Corrupt if an object is lost and not accepted.
-func (s objectSearch) run(ctx context.Context) (l lostObjects, err error) {
+func (s objectSearch) run(ctx context.Context) (l LostObjects, err error) {
 	record := finding.Open(ctx, s.Data, nil)
 	state, _, err := node.ReadState(ctx, s.Data)
 	if err != nil {
@@ -53,7 +51,7 @@ func (s objectSearch) run(ctx context.Context) (l lostObjects, err error) {
 	}
 	foreign, foreignErr := s.foreign(ctx)
 	if foreignErr != nil && ctx.Err() == nil {
-		s.out.Logger().Warn("not all references from the other databases were examined", "err", foreignErr)
+		s.Log.Warn("not all references from the other databases were examined", "err", foreignErr)
 	}
 
 	f, closer, err := filestorage.Open(s.Data)
@@ -61,21 +59,21 @@ func (s objectSearch) run(ctx context.Context) (l lostObjects, err error) {
 		return l, err
 	}
 	defer closer.Close()
-	tell, done := s.out.Progress("objects")
+	tell, _, done := s.Progress("objects")
 	list, err := lostobjects.Examine(ctx, f, lostobjects.Options{Foreign: foreign, Progress: tell})
 	done()
 	if list == nil { // the repair of the bytes has reported a damaged structure
 		return l, err
 	}
 
-	l = lostObjects{Lost: list.Objects, Unconverted: list.Unconverted, isStandby: state.Role == node.Standby}
+	l = LostObjects{Lost: list.Objects, Unconverted: list.Unconverted, isStandby: state.Role == node.Standby}
 	s.markAccepted(ctx, list)
-	if len(l.Lost) > 0 && !l.isStandby && (!s.hasRepaired || slices.ContainsFunc(l.Lost, isFault)) {
-		l.failures, err = s.findWhole(ctx, f, list)
+	if len(l.Lost) > 0 && !l.isStandby && (!s.hasRepaired || l.HasFault()) {
+		l.Failures, err = s.findWhole(ctx, f, list)
 		if err != nil {
 			return l, err
 		}
-		l.IsSearched = len(l.failures) == 0
+		l.IsSearched = len(l.Failures) == 0
 	}
 	if l.IsSearched {
 		acceptUnmendable(l.Lost)
@@ -89,11 +87,14 @@ func (s objectSearch) run(ctx context.Context) (l lostObjects, err error) {
 	return l, l.err(s.Data)
 }
 
-func isFault(o *lostobjects.Object) bool { return !o.IsAccepted }
+// HasFault reports whether an object is lost and not accepted.
+func (l LostObjects) HasFault() bool {
+	return slices.ContainsFunc(l.Lost, func(o *lostobjects.Object) bool { return !o.IsAccepted })
+}
 
 // foreign returns the missing objects to which the other configured databases refer.
 func (s objectSearch) foreign(ctx context.Context) (lost []lostobjects.Object, _ error) {
-	breaks, err := references.BrokenInto(ctx, s.DB.Site, s.Data, s.DryRun, s.out.Logger())
+	breaks, err := references.BrokenInto(ctx, s.DB.Site, s.Data, s.DryRun, s.Log)
 	for _, b := range breaks {
 		problem := objects.Problem{Kind: objects.Missing, OID: b.OID, Class: b.Class, Problem: "is missing",
 			Referrer: new(b.Referrer)}
@@ -115,7 +116,7 @@ func (s objectSearch) markAccepted(ctx context.Context, list *lostobjects.List) 
 	}
 	accepted, _, err := lostobjects.Accept(ctx, repo, known, list.Dangling)
 	if err != nil && ctx.Err() == nil {
-		s.out.Logger().Warn("it is not known which objects the oldest backup misses too", "err", err)
+		s.Log.Warn("it is not known which objects the oldest backup misses too", "err", err)
 	}
 
 	for _, object := range list.Objects {
@@ -133,17 +134,17 @@ func acceptUnmendable(lost []*lostobjects.Object) {
 }
 
 // warnOfOtherWork logs what remains for other commands.
-func (s objectSearch) warnOfOtherWork(ctx context.Context, l lostObjects) {
+func (s objectSearch) warnOfOtherWork(ctx context.Context, l LostObjects) {
 	if l.Unconverted > 0 {
-		s.out.Logger().Warn("only Python 2 can read some objects", "objects", l.Unconverted, "next", convertStep)
+		s.Log.Warn("only Python 2 can read some objects", "objects", l.Unconverted, "next", ConvertStep)
 	}
-	if slices.ContainsFunc(l.Lost, isFault) {
+	if l.HasFault() {
 		return
 	}
 
 	repo := s.copies[0].Place
 	if last, _, _ := repository.ReadDrills(ctx, repo); last != nil && !last.OK && !last.HasFinding {
-		s.out.Logger().Warn("check reports the failed drill until one succeeds", "next",
+		s.Log.Warn("check reports the failed drill until one succeeds", "next",
 			fault.Stepf("after the next backup: %s", fault.Run("drill", "-r", repo)))
 	}
 }
@@ -174,7 +175,7 @@ func (s objectSearch) findWhole(ctx context.Context, f *filestorage.File,
 		return nil, err
 	}
 
-	tell, done := s.out.Progress("backups")
+	tell, _, done := s.Progress("backups")
 	defer done()
 	search.Progress = tell
 	for i, c := range s.copies {
@@ -189,7 +190,7 @@ func (s objectSearch) findWhole(ctx context.Context, f *filestorage.File,
 
 // settle records the result as check-fs does, so that prune keeps the chains with the whole states. Accepted
 // references raise no finding. Neither does a standby: the findings of the master cover the same objects.
-func (s objectSearch) settle(ctx context.Context, record *finding.Record, l lostObjects) {
+func (s objectSearch) settle(ctx context.Context, record *finding.Record, l LostObjects) {
 	var unreadable, missing []*lostobjects.Object
 	mayBeRestored := false
 	for _, object := range l.Lost {
@@ -206,11 +207,11 @@ func (s objectSearch) settle(ctx context.Context, record *finding.Record, l lost
 
 	settle := func(kind finding.Kind, lost []*lostobjects.Object, what string, mayEnd bool) {
 		if len(lost) == 0 && mayEnd {
-			record.Settle(ctx, s.out.Logger(), kind, finding.Broad, s.Data, nil)
+			record.Settle(ctx, s.Log, kind, finding.Broad, s.Data, nil)
 		} else if len(lost) > 0 && !l.isStandby {
 			problem := fault.New(fault.Corrupt, "%s has %s; the first: %s", s.Data, what, lost[0].Loss).
-				Remedy("%s", lostObjectsStep(fault.Run("repair", "-f", s.Data, "-r", s.copies[0].Place)))
-			record.Settle(ctx, s.out.Logger(), kind, finding.Broad, s.Data, problem)
+				Remedy("%s", LostObjectsStep(fault.Run("repair", "-f", s.Data, "-r", s.copies[0].Place)))
+			record.Settle(ctx, s.Log, kind, finding.Broad, s.Data, problem)
 		}
 	}
 	settle(finding.DamagedObjects, unreadable, fault.Count(len(unreadable), "unreadable object"), l.Unconverted == 0)
@@ -219,7 +220,7 @@ func (s objectSearch) settle(ctx context.Context, record *finding.Record, l lost
 }
 
 // err returns the error about the objects that are lost and not accepted.
-func (l lostObjects) err(data string) error {
+func (l LostObjects) err(data string) error {
 	faults := slices.DeleteFunc(slices.Clone(l.Lost), func(o *lostobjects.Object) bool { return o.IsAccepted })
 	if len(faults) == 0 {
 		return nil
@@ -228,33 +229,5 @@ func (l lostObjects) err(data string) error {
 	count := fault.Count(len(faults), "missing or unreadable object")
 	return fault.New(fault.Corrupt, "%s has %s; the first: %s", data, count, faults[0].String()).
 		Keeping("no object was stored").
-		Remedy("%s", l.next)
-}
-
-// print lists all objects. It adds the next step unless an error has it.
-func (l lostObjects) print(w io.Writer) {
-	for _, object := range l.Lost {
-		label := "NOT REPAIRED"
-		if object.IsAccepted {
-			label = "accepted:"
-		}
-		plain.Fprintf(w, "%s %s%s\n", label, object, l.whyNoState(object))
-	}
-
-	hasStep := l.Command != "" || len(l.Lost) > 0 && !l.IsSearched
-	if hasStep && !slices.ContainsFunc(l.Lost, isFault) {
-		fmt.Fprintln(w, l.next)
-	}
-}
-
-func (l lostObjects) whyNoState(object *lostobjects.Object) string {
-	switch {
-	case object.Whole != 0:
-		return ""
-	case l.IsSearched:
-		return "; no backup has it whole"
-	case len(l.failures) > 0:
-		return "; it was not found, but not all backups could be read"
-	}
-	return "; the backups were not searched"
+		Remedy("%s", l.Next)
 }

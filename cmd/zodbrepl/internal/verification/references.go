@@ -1,4 +1,4 @@
-package main
+package verification
 
 import (
 	"cmp"
@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync"
 
+	"zodbrepl/cmd/zodbrepl/internal/damaged"
 	"zodbrepl/cmd/zodbrepl/internal/references"
-	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/internal/fault"
@@ -18,10 +18,10 @@ import (
 	"zodbrepl/restore/integrity/crossref"
 )
 
-// referenceCheck verifies the references between the configured databases. The jobs of one verify share it, so that
+// References verifies the references between the configured databases. The jobs of one verify share it, so that
 // each Data.fs is searched for such references once, and only one job at a time needs the memory.
-type referenceCheck struct {
-	isForAll bool // each database has a job
+type References struct {
+	IsForAll bool // each database has a job
 
 	mu        sync.Mutex
 	databases []crossref.Database
@@ -29,8 +29,8 @@ type referenceCheck struct {
 }
 
 // verify returns the first breaks that concern the database of a job and that a backup can mend, and their error.
-func (r *referenceCheck) verify(ctx context.Context, o *verifyOptions, out *ui.Console) ([]crossref.Break, error) {
-	if o.File == nil || o.quick || o.IsRepositoryTyped || o.IsDataTyped || ctx.Err() != nil {
+func (r *References) verify(ctx context.Context, o Options) ([]crossref.Break, error) {
+	if r == nil || o.Quick || !o.isOfSite() || ctx.Err() != nil {
 		return nil, nil
 	}
 
@@ -47,13 +47,13 @@ func (r *referenceCheck) verify(ctx context.Context, o *verifyOptions, out *ui.C
 
 	var breaks []crossref.Break
 	var problem error
-	for _, to := range r.concerned(ctx, own, out.Logger()) {
-		report := r.examiner.Examine(ctx, out.Logger(), to.Name)
+	for _, to := range r.concerned(ctx, own, o.Log) {
+		report := r.examiner.Examine(ctx, o.Log, to.Name)
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
 
-		logUnmendable(ctx, out.Logger(), to, report)
+		logUnmendable(ctx, o.Log, to, report)
 		if len(report.Mendable) > 0 {
 			problem = cmp.Or(problem, crossref.Problem(to, report.Mendable))
 			breaks = append(breaks, report.Mendable...)
@@ -61,15 +61,15 @@ func (r *referenceCheck) verify(ctx context.Context, o *verifyOptions, out *ui.C
 	}
 
 	breaks = breaks[:min(len(breaks), objects.Listed)]
-	r.addPaths(ctx, breaks, o.NewProgress(out))
+	r.addPaths(ctx, breaks, o.PathProgress)
 	return breaks, problem
 }
 
 // concerned returns the databases whose incoming references the job of one examines.
-func (r *referenceCheck) concerned(ctx context.Context, own crossref.Database,
+func (r *References) concerned(ctx context.Context, own crossref.Database,
 	log *slog.Logger) (all []crossref.Database) {
 	_, hasFinding := crossref.Recorded(ctx, own)
-	if hasFinding || r.isForAll || len(r.databases) <= references.FewDatabases {
+	if hasFinding || r.IsForAll || len(r.databases) <= references.FewDatabases {
 		all = append(all, own)
 	}
 	if own.IsStandby {
@@ -79,7 +79,7 @@ func (r *referenceCheck) concerned(ctx context.Context, own crossref.Database,
 	outgoing := r.examiner.Outgoing(ctx, own.Name)
 	logUnchecked(log, outgoing)
 	for _, db := range r.databases {
-		if !r.isForAll && slices.Contains(outgoing.Known, db.Name) {
+		if !r.IsForAll && slices.Contains(outgoing.Known, db.Name) {
 			all = append(all, db)
 		}
 	}
@@ -120,20 +120,17 @@ func logUnmendable(ctx context.Context, log *slog.Logger, to crossref.Database, 
 }
 
 // addPaths sets the paths of the referrers, as far as they can be found.
-func (r *referenceCheck) addPaths(ctx context.Context, breaks []crossref.Break, progress *ui.StepProgress) {
+func (r *References) addPaths(ctx context.Context, breaks []crossref.Break, progress damaged.Progress) {
 	for _, db := range r.databases {
-		var referrers damagedObjects
+		var referrers damaged.Objects
 		for _, b := range breaks {
 			if b.From == db.Name {
-				referrers.add(b.Referrer)
+				referrers.Add(b.Referrer)
 			}
-		}
-		if referrers.OIDs == nil {
-			continue
 		}
 
 		places := map[filestorage.OID]browse.Place{}
-		for _, place := range referrers.places(ctx, progress, db.Data, nil) {
+		for _, place := range referrers.Places(ctx, progress, db.Data, nil) {
 			places[place.OID] = place
 		}
 		for i, b := range breaks {
