@@ -9,6 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/fscheck"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
@@ -54,7 +55,8 @@ func runIndex(ctx context.Context, o *indexOptions, out *ui.Console) error {
 			Keeping("Data.fs and its index are unchanged").
 			Remedy("stop that process first; do not remove the lock file")
 	case err != nil:
-		return unreadable(path, fault.New(nil, "").Because(err).Keeping("Data.fs and its old index are unchanged"))
+		return fscheck.Explain(path,
+			fault.New(nil, "").Because(err).Keeping("Data.fs and its old index are unchanged"))
 	}
 	return out.Report(r, func(w io.Writer) {
 		plain.Fprintf(w, "%s.index: %s, up to position %d (transaction %s)\n", path, fault.Count(r.Objects, "object"),

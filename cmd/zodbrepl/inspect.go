@@ -6,19 +6,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"syscall"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/fscheck"
 	"zodbrepl/cmd/zodbrepl/internal/render"
-	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/diff"
 )
 
@@ -108,7 +105,7 @@ func runInspect(ctx context.Context, o *inspectOptions, out *ui.Console) error {
 	}
 	f, kept, closer, err := diff.OpenData(o.Arguments[0])
 	if err != nil {
-		return unreadable(o.Arguments[0], err)
+		return fscheck.Explain(o.Arguments[0], err)
 	}
 	defer closer.Close()
 	in.File, in.Kept = f, kept
@@ -120,7 +117,7 @@ func runInspect(ctx context.Context, o *inspectOptions, out *ui.Console) error {
 	if err == nil && in.Shown == 0 && !o.JSON {
 		fmt.Fprintln(out.Stderr, "no transaction matches") // each line of the result is a transaction
 	}
-	return unreadable(o.Arguments[0], errors.Join(err, in.Out.Flush()))
+	return fscheck.Explain(o.Arguments[0], errors.Join(err, in.Out.Flush()))
 }
 
 // bounds returns the first and the last tid that --from and --to select.
@@ -141,27 +138,4 @@ func (o *inspectOptions) bounds(ctx context.Context) (from, to filestorage.TID, 
 	v, err := app.ParseEnd("--to", o.until, from, now)
 	_, to = v.Span()
 	return from, to, err
-}
-
-// unreadable adds the next step to an error of a command that reads a Data.fs.
-func unreadable(data string, err error) error {
-	if failed, ok := errors.AsType[*fs.PathError](err); ok { // the user may have given a URL in place of a file
-		failed.Path = plain.WithoutPassword(failed.Path)
-	}
-	e := fault.New(nil, "").Because(err)
-	switch {
-	case err == nil || fault.Next(err) != "":
-		return err
-	case errors.Is(err, fault.Corrupt):
-		return e.Remedy("if the file is backed up, stop its server and restore the damaged bytes: %s\n"+
-			"otherwise keep this file and recover a good one: %s\n"+
-			"to list the transactions after the damage, use %s",
-			fault.Run("repair", "-f", site.Absolute(data), "-r", "REPOSITORY"), fault.Run("recover"),
-			fault.Run("inspect", "--tail", site.Absolute(data)))
-	case errors.Is(err, syscall.EIO):
-		return e.Remedy("%s", fault.Advice(err))
-	case errors.As(err, new(*filestorage.ShrunkError)):
-		return e.Remedy("a pack or a restore may have replaced the file meanwhile: try again")
-	}
-	return e.Remedy("check the path, which must be that of the Data.fs itself, and the permissions of this user")
 }

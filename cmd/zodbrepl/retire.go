@@ -4,20 +4,18 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/retirement"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/copies/retire"
-	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
-	"zodbrepl/restore/node"
-	"zodbrepl/transport"
-	"zodbrepl/transport/s3/accesskey"
 )
 
 func retireCommand() *app.Command {
@@ -75,95 +73,68 @@ func (o *retireOptions) Flags() []cli.Flag {
 
 // retireAll retires a copy from each database that has it. The name is unknown only if no database has it.
 func retireAll(ctx context.Context, r *app.Request) error {
-	var all []retiring
+	var all []retirement.Database
+	surveyed := map[*retireOptions]retirement.Database{}
 	for _, j := range r.Jobs {
 		if j.Unresolved != nil || j.Invalid != nil { // the job reports that
 			continue
 		}
-		d, err := j.Options.(*retireOptions).survey(ctx, r.Console().Logger())
-		defer d.close()
+		o := j.Options.(*retireOptions)
+		d, err := o.survey(ctx, r.Console().Logger())
+		defer d.Close()
 		if err != nil {
 			return err
 		}
 		all = append(all, d)
+		surveyed[o] = d
 	}
-	if len(all) == len(r.Jobs) && !slices.ContainsFunc(all, retiring.knowsName) {
-		return unknownCopy(r.Arguments[0], all)
+	if len(all) == len(r.Jobs) && !slices.ContainsFunc(all, retirement.Database.KnowsName) {
+		return retirement.UnknownName(r.Arguments[0], all)
 	}
 
 	return app.Each(func(ctx context.Context, o *retireOptions, out *ui.Console) error {
-		i := slices.IndexFunc(all, func(d retiring) bool { return d.options == o })
-		return runRetire(ctx, all[i], out)
+		return runRetire(ctx, o, surveyed[o], out)
 	})(ctx, r)
 }
 
-func runRetire(ctx context.Context, d retiring, out *ui.Console) error {
-	if !d.knowsName() {
+func (o *retireOptions) survey(ctx context.Context, log *slog.Logger) (d retirement.Database, err error) {
+	if _, err := o.Connect(log); err != nil { // else each copy would count as unreadable
+		return d, err
+	}
+	if err := app.CheckTargets(o.DB.Targets); err != nil {
+		return d, err
+	}
+
+	data := o.Advisor().Known().Data
+	if o.DB.Repository.Name == "" {
+		o.DB.Repository, err = o.DB.Current()
+		if err != nil {
+			return d, err
+		}
+	}
+	return retirement.Survey(ctx, retirement.Options{DB: o.DB, Data: data, Name: o.Arguments[0], Storage: o.Storage,
+		ConfigPath: o.ConfigPath, Discard: o.discard, DryRun: o.DryRun, Open: o.BriefOpener(ctx, nil, log)})
+}
+
+func runRetire(ctx context.Context, o *retireOptions, d retirement.Database, out *ui.Console) error {
+	if !d.KnowsName() {
 		for _, c := range d.Unreadable() {
 			out.Logger().Warn("cannot read which standbys follow a copy, so none of them is retired",
 				"repository", c.Name(), "err", c.Err)
 		}
 		return nil
 	}
-	p, err := d.plan(ctx)
+	res, err := d.Retire(ctx)
 	if err != nil {
 		return err
 	}
 
-	o := d.options
-	isRefused := p.NeedsDiscard && !o.discard
-	next, keys := p.Afterwards, d.accessKeys()
-	for _, file := range keys {
-		next = retire.Lines(next, fault.Stepf("revoke its access key at the store: retire removes only this host's "+
-			"copy, %s", file))
-	}
-	if isRefused {
-		giveUp := fault.Run("retire", d.fullName(), "--discard")
-		next = retire.Lines(p.Save, fault.Stepf("to accept the loss: %s", giveUp))
-	}
-	p.DryRun = o.DryRun
-	p.IsRetired = !isRefused && !o.DryRun
-	if p.IsRetired {
-		if err := d.apply(ctx, p); err != nil {
-			return fault.New(nil, "cannot retire %s", p.Copy).Because(err)
-		}
-		for _, file := range keys { // last: a retirement that fails must be able to read the target again
-			if err := accesskey.Remove(file); err != nil {
-				return fault.New(nil, "").Because(err).Keeping("%s is retired", p.Copy)
-			}
-		}
-	}
-	p.Remedy = next.Map(o.Advisor().Complete).String()
-
-	err = out.Report(p.Result, func(w io.Writer) { printRetire(w, p.Result, isRefused) })
-	if err != nil || !isRefused || o.DryRun {
+	res.Remedy = res.Next.Map(o.Advisor().Complete).String()
+	err = out.Report(res.Result, func(w io.Writer) { printRetire(w, res.Result, res.Refusal != nil) })
+	if err != nil || o.DryRun {
 		return err
 	}
-	risk := "has recovery points that no other copy has"
-	if p.Finding != "" {
-		risk = "may hold the last backups from before its fault"
-	} else if len(p.Sole) == 0 {
-		risk = "may have recovery points that no other copy has"
-	}
-	return fault.New(fault.Refused, "%s %s", p.Copy, risk).Keeping("nothing was retired").Remedy("%s", next)
-}
-
-// apply carries out a plan. A promoted node then forgets that it has followed a retired target, or check would go on
-// reading that target. After a crash between the two steps, the state still makes the name known.
-func (d retiring) apply(ctx context.Context, p retire.Plan) error {
-	if err := p.Apply(ctx); err != nil {
-		return err
-	}
-	if d.Data == "" || len(d.targets) == 0 || d.targets[0] == d.Copies[0] {
-		return nil
-	}
-	st, _, err := node.ReadState(ctx, d.Data)
-	wasFollowed := slices.Contains(d.targets[0].Names, transport.TargetName(st.Source))
-	if err != nil || st.Role != node.Promoted || !wasFollowed {
-		return err
-	}
-	st.Source = ""
-	return st.Write(d.Data)
+	return res.Refusal
 }
 
 func printRetire(w io.Writer, r retire.Result, isRefused bool) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"zodbrepl/cmd/zodbrepl/internal/fscheck"
 	"zodbrepl/cmd/zodbrepl/internal/inplace"
 	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
 	"zodbrepl/cmd/zodbrepl/internal/prune"
@@ -56,7 +57,7 @@ var sources = func() string {
 var documents = map[string][]any{
 	"backup":   {round.Result{}},
 	"check":    {nodecheck.Result{}},
-	"check-fs": {checkFSDocument{}},
+	"check-fs": {fscheck.Result{}},
 	"config":   {configDocument{}},
 	"diff":     {transactionLine{}, objectLine{}, summaryLine{}},
 	"drill":    {repository.Drill{}},
@@ -134,6 +135,7 @@ func (r *reflection) value(t reflect.Type) object {
 // releasedNames gives a type the name that it has in the released schemas.
 var releasedNames = strings.NewReplacer("verification.Result", "incremental.VerifyResult",
 	"verification.CopyCheck", "copyCheck", "siterepair.Result", "repair.Result",
+	"fscheck.Result", "checkFSDocument",
 	"main.rejoinDocument", "rejoin.Result",
 	"prune.Result", "incremental.PruneResult", "inplace.Result", "restore.RecoverResult",
 	"inplace.UndoneWork", "undoneWork",

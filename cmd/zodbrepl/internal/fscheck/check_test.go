@@ -1,8 +1,8 @@
-package main
+package fscheck
 
 import (
 	"context"
-	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -10,17 +10,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"zodbrepl/cmd/zodbrepl/internal/app"
-	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 )
 
 func TestABadSectorIsDamageAndASignalIsNoFailure(t *testing.T) {
-	o := checkFSOptions{Common: app.Common{Data: filepath.Join(t.TempDir(), "Data.fs")}}
+	o := Options{Data: filepath.Join(t.TempDir(), "Data.fs"), Log: slog.New(slog.DiscardHandler)}
 	require.NoError(t, os.WriteFile(o.Data, []byte("FS30"), 0o600))
 	fail := func(ctx context.Context, errno syscall.Errno) (kinds []finding.Kind, next string) {
-		err := o.failed(ctx, &ui.Console{Stderr: io.Discard}, &os.PathError{Op: "read", Path: o.Data, Err: errno})
+		err := o.failed(ctx, &os.PathError{Op: "read", Path: o.Data, Err: errno})
 		for _, f := range finding.Open(t.Context(), o.Data, nil).All() {
 			kinds = append(kinds, f.Kind)
 		}

@@ -1,26 +1,22 @@
-package main
+package fscheck
 
 import (
 	"cmp"
 	"context"
-	"io"
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/siterepair"
-	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/objects"
 	"zodbrepl/incremental/blob"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
-	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/integrity"
 )
 
 // checkObjects examines the objects of a file whose structure is sound.
-func (o *checkFSOptions) checkObjects(ctx context.Context, state *objects.State,
-	out *ui.Console) (objects.Report, error) {
+func (o Options) checkObjects(ctx context.Context, state *objects.State) (objects.Report, error) {
 	var check objects.Options
 	if o.Blobs != "" {
 		tree, err := blob.OpenDirectory(o.Blobs)
@@ -33,25 +29,26 @@ func (o *checkFSOptions) checkObjects(ctx context.Context, state *objects.State,
 		}
 	}
 	var done func()
-	check.Progress, done = out.Progress("objects")
+	check.Progress, done = o.Progress("objects")
 	report, err := state.Check(ctx, check)
-	if done(); err != nil || len(report.Problems) == 0 || o.Repository == "" {
+	done()
+	if err != nil || len(report.Problems) == 0 || o.OpenBackups == nil {
 		return report, err
 	}
-	defer o.ReadOnce("")()
-	source, err := o.OpenUnsealed(o.Repository, out.Logger())
+
+	source, err := o.OpenBackups()
 	if err == nil {
 		defer source.Close()
 		err = integrity.FindWhole(ctx, source, report.Problems)
 	}
 	if err != nil && ctx.Err() == nil {
-		out.Logger().Warn("not all backups could be searched for the damaged objects", "err", err)
+		o.Log.Warn("not all backups could be searched for the damaged objects", "err", err)
 	}
 	return report, ctx.Err()
 }
 
 // settleObjects records the result in the findings, unless those are nil, and returns its error.
-func (o *checkFSOptions) settleObjects(ctx context.Context, out *ui.Console, record *finding.Record, data string,
+func (o Options) settleObjects(ctx context.Context, record *finding.Record, data string,
 	r objects.Report) error {
 	problem := func(kind objects.ProblemKind, what string, next fault.Step) error {
 		i := slices.IndexFunc(r.Problems, func(p objects.Problem) bool { return p.Kind == kind })
@@ -68,31 +65,15 @@ func (o *checkFSOptions) settleObjects(ctx context.Context, out *ui.Console, rec
 	dangling := problem(objects.Missing, "references to "+fault.Count(r.Missing, "missing object"), inside)
 	blobs := problem(objects.MissingBlob, fault.Count(r.MissingBlobs, "blob")+" without a file",
 		o.repair().With("--blobs", site.Absolute(o.Blobs)).Step())
-	if log := out.Logger(); record != nil {
+	if record != nil {
 		if o.Blobs != "" && blobs == nil {
-			record.Settle(ctx, log, finding.DamagedObjects, finding.Thorough, data, nil)
+			record.Settle(ctx, o.Log, finding.DamagedObjects, finding.Thorough, data, nil)
 		}
-		record.Settle(ctx, log, finding.DamagedObjects, finding.Broad, data, unreadable)
-		record.Settle(ctx, log, finding.DanglingReferences, finding.Broad, data, dangling)
+		record.Settle(ctx, o.Log, finding.DamagedObjects, finding.Broad, data, unreadable)
+		record.Settle(ctx, o.Log, finding.DanglingReferences, finding.Broad, data, dangling)
 		if blobs != nil {
-			record.Settle(ctx, log, finding.DamagedObjects, finding.Thorough, data, blobs)
+			record.Settle(ctx, o.Log, finding.DamagedObjects, finding.Thorough, data, blobs)
 		}
 	}
 	return cmp.Or(unreadable, blobs, dangling)
-}
-
-func printObjects(w io.Writer, r *objects.Report) {
-	if r == nil {
-		return
-	}
-	plain.Fprintf(w, "%s examined, with %s and %s\n", fault.Count(r.Examined, "object"),
-		fault.Count(r.References, "reference"), fault.Count(r.Blobs, "blob"))
-	if r.Weak+r.Foreign > 0 {
-		plain.Fprintf(w, "not followed: %s, %s\n", fault.Count(r.Weak, "weak reference"),
-			fault.Count(r.Foreign, "cross-database reference"))
-	}
-	if r.Unexamined > 0 {
-		plain.Fprintf(w, "warning: %s not examined: encrypted, or past a limit\n", fault.Count(r.Unexamined, "object"))
-	}
-	ui.PrintSome(w, "BAD ", r.Problems, r.Unreadable+r.Missing+r.MissingBlobs)
 }
