@@ -108,7 +108,7 @@ func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
 		m, err = inventory.Find(ctx, r, query, func(a *browse.Answer, some []inventory.Match) error {
 			advisor := o.Advisor()
 			for i, item := range some {
-				some[i].Command = o.suggest(advisor, getting(item, o.at != ""), item.Origin)
+				some[i].Command = o.suggest(advisor, lostwork.MatchCommand(item, o.at != ""), item.Origin)
 				at := lostwork.LastMoment(item.Removal, item.LastTID)
 				some[i].RestoreCommand = o.restoreCommand(advisor, item.ScriptName, at, item.Origin)
 			}
@@ -128,27 +128,6 @@ func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
 		m.Warnings = slices.Insert(m.Warnings, 0, hint)
 	}
 	return p.end(m, &m.Answer, matchSummary(m.Items))
-}
-
-// getting returns the command that writes the wanted file of an item, exports the item, or shows a current tool.
-// hasMoment: the search was of the state at --at.
-func getting(m inventory.Match, hasMoment bool) fault.Command {
-	which := lostwork.ItemOptions(m.Item, m.HadPath)
-	if m.IsDeleted || hasMoment {
-		which = append(which, "--at", lostwork.LastMoment(m.Removal, m.LastTID))
-	}
-
-	switch {
-	case m.File != nil && m.File.Field != "":
-		return fault.Run("dump", which...).With("--field", m.File.Field, "-o", m.File.Name)
-	case m.File != nil:
-		return fault.Run("dump", which...).With("-o", m.File.Name)
-	case m.IsTool && !m.IsDeleted:
-		return fault.Run("show", which...)
-	case m.HasParent:
-		which = append(which, "--cut-parents")
-	}
-	return fault.Run("export", which...).With("-o", lostwork.ExportName(m.Item))
 }
 
 func printMatches(w io.Writer, all []inventory.Match, users render.Users, hints *restoreHints) {

@@ -20,7 +20,7 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	addCommands := func(all []inventory.Removal) {
 		advisor := o.Advisor()
 		for i, r := range all {
-			all[i].Command = o.suggest(advisor, restoring(r), r.Origin)
+			all[i].Command = o.suggest(advisor, lostwork.RemovalCommand(r), r.Origin)
 			at := lostwork.LastMoment(&r.By, r.LastTID)
 			all[i].RestoreCommand = o.restoreCommand(advisor, r.ScriptName, at, r.Origin)
 		}
@@ -51,14 +51,6 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	}
 	document := lsDocument{Listing: browse.Listing{Answer: l.Answer}, Removed: l.Removed, Since: l.Since}
 	return p.end(document, &l.Answer, fault.Count(printed, "removal")+" found")
-}
-
-// restoring returns the command that exports a removed item, or finds one that has moved.
-func restoring(r inventory.Removal) fault.Command {
-	if r.IsMoved {
-		return fault.Run("show", lostwork.ItemOptions(browse.Item{OID: r.PresentOID}, false)...).With("--referrers")
-	}
-	return lostwork.ExportCommand(r.Item, r.HadPath, r.HasParent, lostwork.LastMoment(&r.By, r.LastTID))
 }
 
 func printRemovals(w io.Writer, all []inventory.Removal, users render.Users, hints *restoreHints) {

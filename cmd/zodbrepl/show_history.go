@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
-	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/browse"
 	"zodbrepl/restore/browse/itemhistory"
@@ -149,23 +148,11 @@ func (p *historyPrinter) addCommands(oid filestorage.OID, d *itemhistory.Diff) {
 		difference := &d.Differences[i]
 		add := func(f statediff.Field, v itemhistory.Version) {
 			if f.Name != "" && plain.Line(f.Name) == f.Name { // else nobody could paste it
-				command := p.options.suggest(p.advisor, dumping(oid, f, v), v.Origin)
+				command := p.options.suggest(p.advisor, lostwork.FieldCommand(oid, f, v), v.Origin)
 				difference.Commands = append(difference.Commands, command)
 			}
 		}
 		add(difference.OldField, d.Before)
 		add(difference.NewField, d.After)
 	}
-}
-
-// dumping returns the command that writes one version of a field. The item may have had another path then.
-func dumping(oid filestorage.OID, f statediff.Field, v itemhistory.Version) fault.Command {
-	safe := func(r rune) rune {
-		if r < 0x80 && (unicode.IsLetter(r) || unicode.IsDigit(r) || r == '.') {
-			return r
-		}
-		return '_'
-	}
-	name := strings.Map(safe, fmt.Sprintf("%.100s", f.Name)) + "-" + v.TID.String() + strings.Map(safe, f.Extension)
-	return fault.Run("dump", "--oid", fmt.Sprintf("%#x", uint64(oid)), "--field", f.Name, "--at", v.TID, "-o", name)
 }
