@@ -1,5 +1,5 @@
-// Package inquiry decides what ls, find, show, du, dump and export read: the live Data.fs, a file that the command line
-// names, or the copy of the backups that has the moment. It then puts the question of the command to that source.
+// Package inquiry decides what ls, find, show, du, dump and export read: the live Data.fs, a file that the command
+// line names, or the copy of the backups that has the moment. It then puts the command's question to that source.
 //
 //	err := inquiry.Ask(ctx, common, progress, inquiry.Options{Request: request}, func(r browse.Request) (err error) {
 //		object, err = browse.Show(ctx, r)

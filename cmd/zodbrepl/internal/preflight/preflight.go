@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
+	"zodbrepl/cmd/zodbrepl/internal/round"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
 	"zodbrepl/incremental/continuity"
@@ -57,11 +58,8 @@ func Run(ctx context.Context, n nodecheck.Node, o Options) (nodecheck.Result, er
 	}
 	p.Open = func(where string) (backend.Place, string, error) { return copies.open(ctx, where) }
 
-	master := transport.ContinueOptions{Data: data, Connect: connect, Repository: backend.Dir(p.Repository)}
-	if st.Role == node.Promoted {
-		master.Promoted = st.Epoch()
-		master.Node = st.View(ctx, "")
-	}
+	master := round.AsPromoted(ctx, st,
+		transport.ContinueOptions{Data: data, Connect: connect, Repository: backend.Dir(p.Repository)})
 	var takeOver atomic.Bool
 	p.Shares = func(ctx context.Context, where string) (bool, error) {
 		shares, err := transport.Shares(ctx, master, where)

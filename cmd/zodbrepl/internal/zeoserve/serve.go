@@ -74,7 +74,8 @@ type Options struct {
 // Serve answers ZEO clients until ctx ends.
 func Serve(ctx context.Context, databases []Database, o Options) error {
 	for i, d := range databases {
-		if slices.ContainsFunc(databases[:i], func(other Database) bool { return other.StorageName == d.StorageName }) {
+		hasSameName := func(other Database) bool { return other.StorageName == d.StorageName }
+		if slices.ContainsFunc(databases[:i], hasSameName) {
 			return fault.New(fault.Usage, "serve: two databases have the storage name %s", d.StorageName).
 				Remedy("give each database its own zeo-storage in the configuration\n" +
 					"to serve only one, choose it with --storage")

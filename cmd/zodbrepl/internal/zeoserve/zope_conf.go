@@ -17,7 +17,8 @@ import (
 // zopeConf returns the part of zope.conf with which Zope runs on the served databases. Zope writes at its start, at a
 // login and for each new image scale, so a DemoStorage around each client takes the changes. isCompressed
 // has the ZEO storage names of the databases that need zc.zlibstorage.
-func zopeConf(listen zeo.ListenOptions, certificate string, databases []Database, isCompressed map[string]bool) string {
+func zopeConf(listen zeo.ListenOptions, certificate string, databases []Database,
+	isCompressed map[string]bool) string {
 	w := &strings.Builder{}
 	fmt.Fprintln(w, "# To run Zope or Plone on this server, put this into zope.conf in place of its databases.")
 	fmt.Fprintln(w, "# Logins, edits, uploads and image scales last until Zope stops.")
