@@ -39,7 +39,7 @@ func LockFile(ctx context.Context, path, what string) (*Lock, error) {
 
 // LockBeside is LockFile for a file beside a Data.fs, whose path is that of Data.fs and ext.
 func LockBeside(ctx context.Context, data, ext, what string) (*Lock, error) {
-	return announced(lock(ctx, data+ext, what, func(f *os.File) error { return durable.Inherit(f, data) }))
+	return announced(lock(ctx, data+ext, what, func(f *os.File) error { return durable.InheritForRecord(f, data) }))
 }
 
 // IsLocked reports whether another process has the lock of a file. Services ask several times a second: while there is

@@ -20,7 +20,7 @@ const (
 
 // MarkRecovered records durably that a Data.fs is about to be replaced by a recovery that ends with last.
 func MarkRecovered(data string, epoch int, last filestorage.TID) error {
-	return durable.WriteFile(data+recoveredExt, data, fmt.Appendf(nil, recoveredFormat, epoch, uint64(last)))
+	return durable.WriteRecord(data+recoveredExt, data, fmt.Appendf(nil, recoveredFormat, epoch, uint64(last)))
 }
 
 // WasRecoveredBefore reports whether a recovery in that epoch has replaced a Data.fs by a state without a transaction.

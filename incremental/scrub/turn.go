@@ -71,7 +71,7 @@ func (t *turn) end(data string, isDamaged bool) error {
 	var err error
 	if t.cut && !isDamaged {
 		b, _ := json.Marshal(t.round) // it has only plain values
-		err = durable.WriteFile(data+turnExt, data, append(b, '\n'))
+		err = durable.WriteRecord(data+turnExt, data, append(b, '\n'))
 	} else {
 		err = durable.Remove(data + turnExt)
 	}

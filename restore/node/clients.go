@@ -45,7 +45,7 @@ func (c Clients) Write(data string) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(data+clientsExt, data, append(b, '\n'))
+	return durable.WriteRecord(data+clientsExt, data, append(b, '\n'))
 }
 
 // ReadClients returns what a watch has written last about the clients of the standby at data; nil: that is not known.

@@ -288,7 +288,7 @@ func (s State) Write(data string) error {
 	if err != nil {
 		return err
 	}
-	if err := durable.WriteFile(StatePath(data), data, append(b, '\n')); err != nil {
+	if err := durable.WriteRecord(StatePath(data), data, append(b, '\n')); err != nil {
 		return fmt.Errorf("state file: %w", err)
 	}
 	return nil

@@ -50,7 +50,7 @@ func updateMark(data string, change func(*mark)) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(hints.UndrainedMark(data), data, append(b, '\n'))
+	return durable.WriteRecord(hints.UndrainedMark(data), data, append(b, '\n'))
 }
 
 func (m mark) isEmpty() bool { return !m.Followed && len(m.Copies) == 0 }

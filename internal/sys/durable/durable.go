@@ -102,7 +102,7 @@ func WritePublic(path string, content []byte) error {
 	})
 }
 
-// WriteQuietly is WriteFile for content that is no secret. If the file cannot get the owner and the group, every user
+// WriteQuietly is WriteRecord for content that is no secret. If the file cannot get the owner and the group, every user
 // may read it, and [OnForeign] reports nothing.
 func WriteQuietly(path, like string, content []byte) error {
 	fi, err := os.Stat(like)
@@ -110,7 +110,7 @@ func WriteQuietly(path, like string, content []byte) error {
 		return err
 	}
 	return write(path, func(f *os.File) error {
-		_ = f.Chmod(fi.Mode().Perm() | 0o600) // some file systems have no modes
+		_ = f.Chmod(fi.Mode()&0o770 | 0o600) // some file systems have no modes
 		if owner := fi.Sys().(*syscall.Stat_t); f.Chown(int(owner.Uid), int(owner.Gid)) != nil {
 			_ = f.Chmod(0o644)
 		}

@@ -12,16 +12,16 @@ import (
 // Inherit gives f the rights of the file at like: its mode, its group, and from root its owner. So what is made from a
 // Data.fs can be read by nobody who cannot read the Data.fs, whoever runs the command with which umask. If there is no
 // such file, f belongs to the owner of the directory, and only he may read it.
-func Inherit(f *os.File, like string) error { return inherit(f, like, false) }
+func Inherit(f *os.File, like string) error { return inherit(f, like, fs.ModePerm, false) }
 
 // InheritForServer is Inherit for a file that the ZEO server opens for writing: Data.fs and its lock.
-func InheritForServer(f *os.File, data string) error { return inherit(f, data, true) }
+func InheritForServer(f *os.File, data string) error { return inherit(f, data, fs.ModePerm, true) }
 
-func inherit(f *os.File, like string, forServer bool) error {
+func inherit(f *os.File, like string, mask fs.FileMode, forServer bool) error {
 	mode := fs.FileMode(0o600)
 	fi, err := os.Stat(like)
 	if err == nil {
-		mode |= fi.Mode().Perm()
+		mode |= fi.Mode() & mask
 	} else if errors.Is(err, fs.ErrNotExist) {
 		fi, err = os.Stat(filepath.Dir(like))
 	}

@@ -28,7 +28,7 @@ func (c *Common) ReportedStores() (stores []notify.Store) {
 	if data := c.Data; data != "" {
 		file := data + reportedExt
 		stores = append(stores, reportedStore(file, func() error { return mustHoldNode(data) },
-			func(_ context.Context, b []byte) error { return durable.WriteFile(file, data, b) }))
+			func(_ context.Context, b []byte) error { return durable.WriteRecord(file, data, b) }))
 	}
 	if repo, name := backend.Dir(c.DB.Repository.Local()), "hints/reported"; repo != "" {
 		stores = append(stores, reportedStore(repo.Path(name), func() error { return mustBeRepository(repo) },

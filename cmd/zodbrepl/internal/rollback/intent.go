@@ -77,7 +77,7 @@ func (in Intent) Write(data string) error {
 	in.Format = intentFormat
 	content, err := json.MarshalIndent(in, "", "  ")
 	if err == nil {
-		err = durable.WriteFile(data+IntentExt, data, append(content, '\n'))
+		err = durable.WriteRecord(data+IntentExt, data, append(content, '\n'))
 	}
 	if err != nil {
 		return fault.Unwritable(data+IntentExt, err, "run this command again")

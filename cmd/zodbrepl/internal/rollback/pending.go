@@ -52,7 +52,7 @@ func (r Pending) Write(data string) error {
 	r.Format = pendingFormat
 	content, err := json.MarshalIndent(r, "", "  ")
 	if err == nil {
-		err = durable.WriteFile(data+PendingExt, data, append(content, '\n'))
+		err = durable.WriteRecord(data+PendingExt, data, append(content, '\n'))
 	}
 	if err != nil {
 		return fault.Unwritable(data+PendingExt, err, "run this command again")

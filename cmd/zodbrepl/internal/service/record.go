@@ -154,7 +154,7 @@ func (p *Presence) take(data string) error {
 
 	err = lock(f)
 	if err == nil {
-		err = durable.Inherit(f, data)
+		err = durable.InheritForRecord(f, data)
 	}
 	if err == nil {
 		err = f.Truncate(0)
@@ -164,6 +164,7 @@ func (p *Presence) take(data string) error {
 		return err
 	}
 	p.file = f
+	durable.HideRecords(data, node.StageExt) // earlier releases have left them readable
 	return nil
 }
 
