@@ -21,6 +21,7 @@ type Key struct {
 	data     *age.X25519Identity // nil in writer.key
 	dataTo   *age.X25519Recipient
 	secret   *[sha256.Size]byte // for mac; a pointer, so that fmt shows only its address in a struct that holds a Key
+	purpose  string
 }
 
 func newKey(metadata, data *age.X25519Identity, dataTo *age.X25519Recipient) *Key {

@@ -15,6 +15,7 @@ import (
 
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/sys/durable"
+	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/textfile"
 )
 
@@ -25,7 +26,7 @@ const (
 )
 
 const recoveryText = `# zodbrepl recovery.key, id %s
-# Decrypts everything. Keep copies away from the master: without this file, nothing can be recovered.
+%s# Decrypts everything. Keep copies away from the master: without this file, nothing can be recovered.
 # Metadata identity:
 %s
 # Data identity:
@@ -33,16 +34,37 @@ const recoveryText = `# zodbrepl recovery.key, id %s
 `
 
 const writerText = `# zodbrepl writer.key, id %s
-# For the master. Cannot decrypt transactions and blobs. Both lines are secrets.
+%s# For the master. Cannot decrypt transactions and blobs. Both lines are secrets.
 # Metadata identity:
 %s
 # Data recipient:
 %s
 `
 
+// purposeMark begins the comment that says what a key was made for.
+const purposeMark = "# Made for "
+
+// PurposeOf returns the words with which a key file says which site and targets it was made for.
+func PurposeOf(site string, targets []string) string {
+	return strings.TrimSpace(fmt.Sprintf("%.2000s", plain.Line("the site "+site+", target "+strings.Join(targets, ", "))))
+}
+
+// Purpose returns what the key file says that it was made for, or "". That is only a comment, which anyone can change.
+func (k *Key) Purpose() string { return k.purpose }
+
+func (k *Key) purposeLine() string {
+	if k.purpose == "" {
+		return ""
+	}
+	return purposeMark + k.purpose + "\n"
+}
+
 // Generate writes a new recovery.key and its writer.key to dir, which it makes if necessary, and returns the recovery
 // key. It refuses if either file exists. A crash leaves none, recovery.key or both, and perhaps a temporary file.
-func Generate(dir string) (*Key, error) {
+func Generate(dir string) (*Key, error) { return GenerateFor(dir, "") }
+
+// GenerateFor is Generate for keys whose files state a purpose: see PurposeOf.
+func GenerateFor(dir, purpose string) (*Key, error) {
 	if err := refuseExisting(dir, RecoveryFile, WriterFile); err != nil {
 		return nil, err
 	}
@@ -52,7 +74,8 @@ func Generate(dir string) (*Key, error) {
 		return nil, err
 	}
 	k := newKey(metadata, data, data.Recipient())
-	err := writeNew(dir, RecoveryFile, fmt.Sprintf(recoveryText, k.ID(), metadata, data))
+	k.purpose = purpose
+	err := writeNew(dir, RecoveryFile, fmt.Sprintf(recoveryText, k.ID(), k.purposeLine(), metadata, data))
 	if err == nil {
 		err = k.writeWriter(dir)
 	}
@@ -77,7 +100,7 @@ func (k *Key) DeriveWriter(dir string) error {
 }
 
 func (k *Key) writeWriter(dir string) error {
-	return writeNew(dir, WriterFile, fmt.Sprintf(writerText, k.ID(), k.metadata, k.dataTo))
+	return writeNew(dir, WriterFile, fmt.Sprintf(writerText, k.ID(), k.purposeLine(), k.metadata, k.dataTo))
 }
 
 func refuseExisting(dir string, names ...string) error {
@@ -160,8 +183,10 @@ func withoutJoinedComments(text string) string {
 	if strings.Contains(strings.TrimSpace(text), "\n") {
 		return text
 	}
-	// Both kinds have 58 characters after their prefix, so they need no separator.
-	keys := regexp.MustCompile(`(?i)(`+identityPrefix+`|`+recipientPrefix+`)[0-9a-z]{1,58}`).FindAllString(text, -1)
+	// Both kinds have 58 characters after their prefix, so they need no separator. A recipient must be complete, as its
+	// prefix may also be in a comment: storage1.
+	pattern := `(?i)` + identityPrefix + `[0-9a-z]{1,58}|` + recipientPrefix + `[0-9a-z]{58}`
+	keys := regexp.MustCompile(pattern).FindAllString(text, -1)
 	if len(keys) < 2 && !strings.Contains(text, "#") {
 		return text
 	}
@@ -172,7 +197,11 @@ func withoutJoinedComments(text string) string {
 func parseKey(text string) (*Key, error) {
 	var identities []*age.X25519Identity
 	var recipients []*age.X25519Recipient
+	var purpose string
 	for i, line := range strings.Split(withoutJoinedComments(text), "\n") {
+		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), purposeMark); ok {
+			purpose = rest
+		}
 		line, _, _ = strings.Cut(line, "#")
 		for word := range strings.FieldsSeq(line) {
 			upper, lower := strings.ToUpper(word), strings.ToLower(word)
@@ -200,5 +229,6 @@ func parseKey(text string) (*Key, error) {
 	if k.metadata.Recipient().String() == k.dataTo.String() {
 		return nil, errors.New("it has the same key for metadata and for data")
 	}
+	k.purpose = purpose
 	return k, nil
 }
