@@ -274,6 +274,10 @@ bench-sftp: ## compare ship with sftp, on loopback and with 50 ms of delay; need
 bench-mounts: ## the lag of a standby on NFS and Samba, compared with a plain append; needs root; 14 minutes
 	CGO_ENABLED=0 $(GOTEST) -tags interop -timeout 60m -run '^$$' -bench . -benchtime 1x $(GOTESTFLAGS) $(MOUNTS)
 
+.PHONY: bench-sites
+bench-sites: build ## the processor time, memory and inotify instances of 10 and of 50 idle sites; 5 minutes
+	python3 scripts/bench/sites.py bin/zodbrepl
+
 .PHONY: gobench
 gobench: ## Go's benchmarks of scanning, hashes, codecs, index, replay, in the form that benchstat reads
 	CGO_ENABLED=0 $(GO) test -run '^$$' -bench . -count 6 $(GOTESTFLAGS) ./filestorage ./incremental/... \

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 
@@ -50,7 +51,7 @@ whatever the result is. FILE has all databases, and its name ends in .prom.`,
 			"    3  UNKNOWN, also when the command line is wrong",
 		Usual:      "data repository target max-age preflight storage",
 		Use:        site.Observes,
-		Is:         app.ForEach | app.PlugIn,
+		Is:         app.ForEach | app.SpansSites | app.PlugIn,
 		SelectedBy: "data repository target",
 		Settings:   nodeSettings + " from",
 		Options:    func() app.Options { return &checkOptions{} },
@@ -123,7 +124,7 @@ func checkMain(ctx context.Context, args []string, stdout io.Writer) int {
 		level = triage.Worst(level, result.Level)
 	}
 	if len(results) > 0 && !o.JSON {
-		printChecked(&plain.Writer{W: stdout}, level, results)
+		printChecked(&plain.Writer{W: stdout}, level, results, r.SpansSites())
 	}
 	return int(level)
 }
@@ -154,7 +155,7 @@ func runCheck(ctx context.Context, o *checkOptions, log *slog.Logger) (nodecheck
 		return nodecheck.Result{}, err
 	}
 	n := observed{nodeOptions: &o.nodeOptions, log: log}
-	if o.preflight {
+	if o.preflight && o.Unreadable == nil {
 		return runPreflight(ctx, n)
 	}
 	if cmp.Or(o.Webhook, o.Notify, o.Ping) != "" {
@@ -200,9 +201,10 @@ func withoutBars(text string) string {
 }
 
 // printChecked writes the output of a plug-in: a line with the gravest problem and the measures, then the problems.
-func printChecked(w io.Writer, level triage.Level, all []nodecheck.Result) {
+// For several sites, a line for each database comes before the problems.
+func printChecked(w io.Writer, level triage.Level, all []nodecheck.Result, spansSites bool) {
 	text := func(s string) string { return withoutBars(plain.Line(s)) }
-	var summary, measures, details []string
+	var summary, measures, overview, details []string
 	for _, r := range all {
 		name := ""
 		if len(all) > 1 {
@@ -210,6 +212,9 @@ func printChecked(w io.Writer, level triage.Level, all []nodecheck.Result) {
 		}
 		if r.Level == level {
 			summary = append(summary, name+text(r.Summary))
+		}
+		if spansSites {
+			overview = append(overview, fmt.Sprintf("%s%s - %s", name, r.Level, text(r.Summary)))
 		}
 		prefix := ""
 		if len(all) > 1 {
@@ -231,12 +236,15 @@ func printChecked(w io.Writer, level triage.Level, all []nodecheck.Result) {
 			}
 		}
 	}
+	if spansSites && level == triage.OK {
+		summary = []string{fault.Count(len(all), "database")}
+	}
 	plain.Fprintf(w, "ZODBREPL %s - %s", level, strings.Join(summary, "; "))
 	if len(measures) > 0 {
 		plain.Fprintf(w, " | %s", strings.Join(measures, " "))
 	}
 	fmt.Fprintln(w)
-	for _, line := range details {
+	for _, line := range slices.Concat(overview, details) {
 		fmt.Fprintln(w, line)
 	}
 }

@@ -30,7 +30,8 @@ func configCommand() *app.Command {
 the options that do not change from run to run. With it, "zodbrepl backup"
 backs up all databases. --storage selects one of them, and so does its path
 in --data, --repository or --from. With other paths, a command uses only its
-own options.
+own options. Each further site of the host has its file in the directory
+sites beside it.
 
 check reads the file as every command does, and also warns of settings that
 are valid but probably unintended. show prints each effective value with its
@@ -47,7 +48,11 @@ ZODBREPL_DATA, ZODBREPL_REPOSITORY and the other environment variables.`,
 
 type configOptions struct{ app.Common }
 
-func (o *configOptions) Flags() []cli.Flag { return []cli.Flag{o.ConfigFlag(), o.JSONFlag()} }
+func (o *configOptions) Flags() []cli.Flag {
+	// Not from ZODBREPL_STORAGE: a hook that asks for the settings gets those of all databases.
+	storage := app.TextFlag(&o.Storage, "storage", "", "read only the site that has the name or the database `NAME`")
+	return []cli.Flag{o.ConfigFlag(), storage, o.JSONFlag()}
+}
 
 // configDocument is the result of config in JSON.
 type configDocument struct {
@@ -76,56 +81,95 @@ func runConfig(ctx context.Context, o *configOptions, out *ui.Console) error {
 	if what != "check" && what != "show" {
 		return fault.New(fault.Usage, "config %s: expected check, show or example", what)
 	}
-	file, err := ui.Interruptible(ctx, o.readEffective)
+	host := app.NewHost(cmp.Or(o.ConfigPath, app.DefaultConfig))
+	files, err := host.Select(o.Storage)
 	if err != nil {
 		return err
 	}
-	doc := configDocument{Config: file.Path}
-	var wrong error
-	if what == "check" { // cluster managers ask for the settings also while a mount hangs
-		if err := file.checkUsable(); err != nil {
-			return err
-		}
+
+	var doc configDocument
+	if what == "check" {
 		doc.Warnings = app.MisspeltVariables()
-		for _, odd := range file.oddities(ctx) {
-			if doc.Warnings = append(doc.Warnings, odd.Text); odd.Wrong {
-				wrong = fault.New(fault.Usage, "%s: two databases share a repository or target", file.Path).
-					Remedy("give every database a repository and targets of its own")
-			}
-		}
 	}
-	doc.Settings = file.shown()
+	var sites []effective
+	var wrong error
+	for _, file := range files {
+		e, err := ui.Interruptible(ctx, func() (effective, error) { return o.readEffective(file) })
+		if err != nil {
+			return host.ExplainName(o.Storage, err)
+		}
+		if what == "check" { // cluster managers ask for the settings also while a mount hangs
+			if err := e.checkUsable(); err != nil {
+				return err
+			}
+			wrong = cmp.Or(wrong, doc.addOddities(ctx, e, len(files) > 1))
+		}
+		sites = append(sites, e)
+		doc.Settings = append(doc.Settings, e.shown()...)
+	}
+	doc.Config = sites[0].Path
+
 	return cmp.Or(wrong, out.Report(doc, func(w io.Writer) {
 		if what == "show" {
-			t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-			fmt.Fprintln(t, "DATABASE\tSETTING\tLINE\tVALUE")
-			for _, s := range doc.Settings {
-				plain.Fprintf(t, "%s\t%s\t%s\t%s\n", s.Storage, s.Setting, cmp.Or(s.Variable, strconv.Itoa(s.Line)),
-					strings.Join(s.Values, ", "))
-			}
-			t.Flush()
+			printSettings(w, doc.Settings)
 		}
 		for _, text := range spelledOut(doc.Settings) {
 			plain.Fprintf(w, "note: %s\n", text)
 		}
-		if what == "show" {
-			return
-		}
-		for _, text := range doc.Warnings {
-			plain.Fprintf(w, "warning: %s\n", text)
-		}
-		found := "no error"
-		if n := len(doc.Warnings); n > 0 {
-			found = fault.Count(n, "warning")
-		}
-		plain.Fprintf(w, "%s: %s, %s\n", cmp.Or(file.Path, "environment"),
-			fault.Count(len(file.Storages), "database"), found)
-		if len(file.Storages) > 0 {
-			check := fault.Run("check", "--preflight")
-			if path := o.Advisor().Config; path != "" {
-				check = check.With("--config", path)
-			}
-			ui.PrintNext(w, "  ", "before going live, run "+check.String()+" on each host")
+		if what == "check" {
+			o.printCheck(w, doc, sites)
 		}
 	}))
+}
+
+// addOddities adds the warnings about a site, and returns an error if one of them cannot work.
+func (doc *configDocument) addOddities(ctx context.Context, e effective, isOneOfSeveral bool) (wrong error) {
+	for _, odd := range e.oddities(ctx) {
+		if isOneOfSeveral {
+			odd.Text = e.Path + ": " + odd.Text
+		}
+		doc.Warnings = append(doc.Warnings, odd.Text)
+		if odd.Wrong {
+			wrong = fault.New(fault.Usage, "%s: two databases share a repository or target", e.Path).
+				Remedy("give every database a repository and targets of its own")
+		}
+	}
+	return wrong
+}
+
+func printSettings(w io.Writer, settings []storageSetting) {
+	t := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(t, "DATABASE\tSETTING\tLINE\tVALUE")
+	for _, s := range settings {
+		plain.Fprintf(t, "%s\t%s\t%s\t%s\n", s.Storage, s.Setting, cmp.Or(s.Variable, strconv.Itoa(s.Line)),
+			strings.Join(s.Values, ", "))
+	}
+	t.Flush()
+}
+
+func (o *configOptions) printCheck(w io.Writer, doc configDocument, sites []effective) {
+	for _, text := range doc.Warnings {
+		plain.Fprintf(w, "warning: %s\n", text)
+	}
+	found := "no error"
+	if n := len(doc.Warnings); n > 0 {
+		found = fault.Count(n, "warning")
+	}
+	what := cmp.Or(doc.Config, "environment")
+	if len(sites) > 1 {
+		what = fault.Count(len(sites), "site")
+	}
+	databases := 0
+	for _, e := range sites {
+		databases += len(e.Storages)
+	}
+	plain.Fprintf(w, "%s: %s, %s\n", what, fault.Count(databases, "database"), found)
+
+	if databases > 0 {
+		check := fault.Run("check", "--preflight")
+		if path := o.Advisor().Config; path != "" {
+			check = check.With("--config", path)
+		}
+		ui.PrintNext(w, "  ", "before going live, run "+check.String()+" on each host")
+	}
 }

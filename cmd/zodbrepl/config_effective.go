@@ -22,11 +22,14 @@ type effective struct {
 	variables map[string]app.Variable
 }
 
-func (o *configOptions) readEffective() (e effective, err error) {
+func (o *configOptions) readEffective(file *app.ConfigFile) (e effective, err error) {
 	if e.variables, err = app.ReadEnvironment(); err != nil {
 		return e, err
 	}
-	e.written, err = app.ReadConfig(cmp.Or(o.ConfigPath, app.DefaultConfig))
+	e.written, err = file.Read()
+	if err == nil && o.Storage != "" {
+		err = file.CheckName(o.Storage)
+	}
 	e.Path = e.written.Path
 	storages := e.written.Storages
 	if only, ok := app.EnvironmentDatabase(); ok && (err == nil && len(storages) == 0 || o.HasNoFile(err)) {

@@ -56,7 +56,7 @@ first removes the files that a killed run has left in DIR.`,
 		Codes:     []int{4, 5, 6, 75},
 		Usual:     "repository key scratch python verbose storage",
 		Use:       site.Examines | site.Decrypts,
-		Is:        app.ForEach | app.Notifies | app.Pings | app.Vouches | app.ReadsOne,
+		Is:        app.ForEach | app.SpansSites | app.Notifies | app.Pings | app.Vouches | app.ReadsOne,
 		Unchanged: "every backup is unchanged",
 		Grace:     3, // it removes what it has recovered
 		Settings:  "repository no-blobs jobs nice scratch python" + app.PlaceSettings,

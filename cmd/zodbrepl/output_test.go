@@ -24,7 +24,7 @@ func TestEveryPrinterLabelsEachAlternative(t *testing.T) {
 	found := []nodecheck.Result{{Verdict: monitor.Verdict{Level: triage.Critical, Summary: "bad\nOK",
 		Findings: []monitor.Finding{{Level: triage.Critical, Text: "bad\nOK", Next: fault.Text(next)}}}}}
 	var check, promoted, rejoined strings.Builder
-	printChecked(&check, triage.Critical, found)
+	printChecked(&check, triage.Critical, found, false)
 	require.True(t, strings.HasPrefix(check.String(), "ZODBREPL CRITICAL - bad\\x0aOK\nCRITICAL - bad\\x0aOK\n"))
 	var promotion standby.PromoteResult
 	promotion.Blobs, promotion.BlobCheck = &node.Blobs{}, &standby.BlobCheck{Next: next}

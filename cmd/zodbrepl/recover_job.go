@@ -23,7 +23,7 @@ type recoverJob struct {
 func (j *recoverJob) options() recovery.Options {
 	o := recovery.Options{DB: j.DB, Copies: j, Output: j.output, Blobs: j.Blobs, BlobOptions: j.BlobOptions,
 		Deep: j.deep, Discard: j.discard, Unverified: j.unverified, DryRun: j.DryRun, Jobs: j.Jobs,
-		QueueSize: j.QueueSize, IsRateLimited: j.LimitRate.Given, ConfigPath: j.AnyFile().Path, Log: j.out.Logger(),
+		QueueSize: j.QueueSize, IsRateLimited: j.LimitRate.Given, Log: j.out.Logger(),
 		Progress: j.progress, OnRecovered: j.announceComparison}
 	if j.IsRepositoryTyped {
 		o.Only = j.Repository

@@ -34,7 +34,7 @@ func runRecoveries(ctx context.Context, r *app.Request) error {
 		if err := o.intoDirectory(); err != nil {
 			return nil, err
 		}
-		recovered = append(recovered, integrity.Database{Name: o.Storage, Path: o.output})
+		recovered = append(recovered, integrity.Database{Name: o.DB.Configured.NameInZODB(), Path: o.output})
 		return runRecover(ctx, o, out)
 	})(ctx, r)
 	if err != nil || all.DryRun {

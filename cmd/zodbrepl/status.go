@@ -27,8 +27,9 @@ func statusCommand() *app.Command {
 		Text: `Shows the problems that zodbrepl check finds, each with its next step. Then
 it shows the role, the last transaction, the condition, and the entries of
 the repository that are not applied yet. For several databases it shows one
-line each, and a few for each copy; --storage shows the details of one. It
-takes no lock, and writes nothing but findings and hints.
+line each, and a few for each copy; --storage shows the details of one. As
+root it covers all sites of the host. It takes no lock, and writes nothing
+but findings and hints.
 
 On a master it shows how much of Data.fs is in the repository, in each
 target, and on the standbys that follow them. It shows how far back each copy
@@ -43,7 +44,7 @@ A terminal gets colours, unless the environment variable NO_COLOR is set.`,
 		Example:    "zodbrepl status --data /srv/zeo/Data.fs --from /srv/increments",
 		Usual:      "data repository from watch json storage",
 		Use:        site.Observes,
-		Is:         app.ForEach,
+		Is:         app.ForEach | app.SpansSites,
 		SelectedBy: "data repository target",
 		Settings:   nodeSettings,
 		Options:    newStatusOptions,
@@ -55,6 +56,8 @@ type statusOptions struct {
 	nodeOptions
 	watch    bool
 	interval time.Duration
+
+	spansSites bool // no flag sets it
 }
 
 func newStatusOptions() app.Options {
@@ -100,6 +103,7 @@ func statusAll(ctx context.Context, r *app.Request) error {
 	if err != nil {
 		return err
 	}
+	shared.spansSites = r.SpansSites()
 	return runStatus(ctx, shared, databases, r.Stdout)
 }
 
@@ -118,7 +122,7 @@ func runStatusJSON(ctx context.Context, o *statusOptions, out *ui.Console) error
 func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdout io.Writer) error {
 	t := ui.ScreenOf(stdout)
 	if !o.watch {
-		rows, err := statusOf(ctx, databases)
+		rows, err := statusOf(ctx, databases, o.spansSites)
 		if err != nil && len(databases) == 1 {
 			return err
 		}
@@ -129,7 +133,7 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 	}
 	defer t.Occupy()()
 	for {
-		rows, err := statusOf(ctx, databases)
+		rows, err := statusOf(ctx, databases, o.spansSites)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -148,7 +152,7 @@ func runStatus(ctx context.Context, o *statusOptions, databases []observed, stdo
 
 // statusOf reads the databases at the same time, so that one that hangs delays no other. The error is the first one of
 // a database that cannot be read; without rows it is one of the options.
-func statusOf(ctx context.Context, databases []observed) ([]ui.Row, error) {
+func statusOf(ctx context.Context, databases []observed, spansSites bool) ([]ui.Row, error) {
 	now := clock.Now(ctx)
 	all, errs := make([]nodecheck.Result, len(databases)), make([]error, len(databases))
 	var reads sync.WaitGroup
@@ -164,8 +168,11 @@ func statusOf(ctx context.Context, databases []observed) ([]ui.Row, error) {
 		unread = cmp.Or(unread, r.Err)
 	}
 	var rows []ui.Row
+	if spansSites {
+		rows = render.OverviewRows(all, !databases[0].reading.Offline)
+	}
 	if !databases[0].reading.Offline {
-		rows = render.FindingRows(all)
+		rows = append(rows, render.FindingRows(all)...)
 	}
 	for _, r := range all {
 		switch {

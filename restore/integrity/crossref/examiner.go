@@ -22,6 +22,7 @@ const (
 // Database is a Data.fs under the name by which other databases refer to it.
 type Database struct {
 	Name, Data string
+	Storage    string // its name in the configuration, for suggested commands; "": the same as Name
 	IsStandby  bool
 	Err        error // why it must not be read
 	// Repository takes the finding if the directory of Data.fs does not. nil: there is none.

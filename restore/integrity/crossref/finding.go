@@ -1,6 +1,7 @@
 package crossref
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 
@@ -14,12 +15,13 @@ func Problem(to Database, breaks []Break) error {
 	first := breaks[0]
 	first.Path = ""
 	first.Whole = 0
+	storage := cmp.Or(to.Storage, to.Name)
 
 	return fault.New(fault.Corrupt, "%s has lost objects that other databases use, with %s; the first: %s", to.Data,
 		fault.Count(len(breaks), "broken reference"), first).
 		Remedy("for the command that puts them back into the database %s: %s\n"+
 			"then replace each item by a copy, or set pack-gc false; otherwise the next pack removes them again",
-			to.Name, fault.Run("repair", "--storage", to.Name))
+			storage, fault.Run("repair", "--storage", storage))
 }
 
 // FindingOf returns the finding about some mendable breaks into a database.

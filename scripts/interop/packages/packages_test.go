@@ -79,6 +79,7 @@ func TestThePackages(t *testing.T) {
 	t.Run("they upgrade the last release", func(t *testing.T) { upgrade(t, made) })
 	t.Run("init converts the separate units", func(t *testing.T) { convert(t, made) })
 	t.Run("a site follows the guide", func(t *testing.T) { followTheGuide(t, made) })
+	t.Run("an agency hosts three sites", func(t *testing.T) { hostThreeSites(t, made) })
 }
 
 func wheel(t *testing.T, made string) {

@@ -1,6 +1,7 @@
 package accesskey
 
 import (
+	"cmp"
 	"os"
 	"sync"
 )
@@ -8,15 +9,29 @@ import (
 // process has the sources of this process's keys. Like the AWS_* variables, they hold for every bucket that it opens.
 var process struct {
 	sync.Mutex
-	config string
-	tried  map[string]Key // by the name of a target
+	configs []string
+	tried   map[string]Key // by the name of a target
 }
 
-// Use makes Find look beside a configuration, which need not exist. With "" it looks nowhere.
-func Use(config string) {
+// Use makes Find look beside these configurations, which need not exist. Without any it looks nowhere.
+func Use(configs ...string) {
 	process.Lock()
 	defer process.Unlock()
-	process.config = config
+	process.configs = configs
+}
+
+// configFor returns the configuration that has a file for the key of a target, or else the first one, or else "".
+func configFor(target string) string {
+	process.Lock()
+	configs := process.configs
+	process.Unlock()
+
+	for _, config := range configs {
+		if _, err := os.Lstat(Path(config, target)); err == nil {
+			return config
+		}
+	}
+	return cmp.Or(configs...)
 }
 
 // Try makes this process use only k for a target, until end is called. So a key is tested before it is stored, and no
@@ -45,8 +60,8 @@ type Found struct {
 // Find returns the key that is stored for a target now, or that is being tried.
 func Find(target string) (Found, error) {
 	_, name := identify(target)
+	config := configFor(target)
 	process.Lock()
-	config := process.config
 	k, isTried := process.tried[name]
 	process.Unlock()
 

@@ -13,9 +13,7 @@ import (
 
 // StoredAt returns the file in which Find looks for the key of a target, and whether it may have one.
 func StoredAt(target string) (path string, isStored bool) {
-	process.Lock()
-	config := process.config
-	process.Unlock()
+	config := configFor(target)
 	if config == "" {
 		return "", false
 	}

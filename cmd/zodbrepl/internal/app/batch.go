@@ -8,11 +8,13 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/journald"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/streams"
+	"zodbrepl/internal/sys/timezone"
 	"zodbrepl/internal/text/plain"
 )
 
@@ -26,10 +28,15 @@ type Batch struct {
 	atOnce  int
 	worst   error
 	results map[string]json.RawMessage
+
+	hostZone func() (*time.Location, error) // of the request as a whole; nil: all jobs are for one site
 }
 
 func NewBatch(r *Request) *Batch {
 	b := &Batch{out: r.Console(), atOnce: max(1, r.Options.Shared().parallel), results: map[string]json.RawMessage{}}
+	if r.SpansSites() {
+		b.hostZone = r.Options.Shared().siteZone
+	}
 	if b.atOnce > 1 {
 		b.out.Stderr = journald.Wrap(r.stderr, func(w io.Writer) io.Writer { return &lines{w: w} })
 	}
@@ -42,7 +49,27 @@ type result struct {
 	err error
 }
 
+// Run runs the jobs site by site, because the time zone is a property of the process.
 func (b *Batch) Run(ctx context.Context, jobs []Job, do Action) {
+	if b.hostZone == nil {
+		b.runSite(ctx, jobs, do)
+		return
+	}
+	defer timezone.SetSite(b.hostZone)
+
+	for len(jobs) > 0 {
+		n := 1
+		for n < len(jobs) && jobs[n].Site == jobs[0].Site {
+			n++
+		}
+		first := jobs[0].Options.Shared()
+		timezone.SetSite(first.siteZone)
+		b.runSite(first.DB.Site.Context(ctx), jobs[:n], do)
+		jobs = jobs[n:]
+	}
+}
+
+func (b *Batch) runSite(ctx context.Context, jobs []Job, do Action) {
 	one := func(_ context.Context, j Job) (r result) {
 		r.headed = &headed{Writer: b.out.Stdout, name: j.Storage, waits: b.out.JSON || b.atOnce > 1}
 		if ctx.Err() == nil {

@@ -52,6 +52,7 @@ const (
 	Portable     Trait = 1 << iota // it needs no Linux: it reads, or makes a file that no server uses
 	ForEach                        // it works on each database by itself if none is named
 	ForAll                         // it works on all of them at once
+	SpansSites                     // those may belong to several sites: it replaces and removes no data
 	Serves                         // it runs until it is stopped, in the process that was started
 	PlugIn                         // it has the exit codes of a monitoring plug-in, and only tries its notifications
 	Hooked                         // the operator may surround it with commands of his own
@@ -136,7 +137,8 @@ type Common struct {
 	Is        Trait
 	Arguments []string
 	Given     map[string]bool // the options that the command line, the environment or the configuration has set
-	File      *ConfigFile     // nil: no configuration was read
+	Host      *Host           // nil: the command takes no settings
+	File      *ConfigFile     // of the selected site; nil: there is none
 	DB        site.Database   // data, repository, from and the targets, parsed; the texts of the options have its keys
 
 	// These options are on the command line.
@@ -148,6 +150,7 @@ type Common struct {
 	advisedName    string        // the node name, if a suggested command would not find it in the environment
 	unconfigured   string        // see noDatabase; "": the run has not looked for a database in such a file
 	unset          error         // about the setting without which the only database of the file was not selected
+	Unreadable     error         // why the configuration of the site cannot be read; only a report on all sites gets such a job
 	UnknownTargets error         // why it is not known whether the configuration has targets for the given paths
 	HasOneAttempt  bool          // the run would not fail at a damaged file, or could not take its output back
 }

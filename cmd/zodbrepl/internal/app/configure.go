@@ -5,10 +5,8 @@ import (
 	"errors"
 	"io/fs"
 	"maps"
-	"os"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/urfave/cli/v2"
 
@@ -27,7 +25,7 @@ func (c *Common) ConfigFlag() cli.Flag {
 
 func (c *Common) StorageFlag() cli.Flag {
 	f := TextFlag(&c.Storage, "storage", "",
-		"use the settings of the database `NAME` in the configuration file")
+		"work on the site or the database `NAME` of the configuration")
 	f.EnvVars = []string{"ZODBREPL_STORAGE"}
 	return f
 }
@@ -37,80 +35,10 @@ func nodeNameFlag(name *string) cli.Flag {
 		"this node's `NAME` in the history, in place of the host name: for containers, whose host names change")
 }
 
-// ConfigFile is the configuration of a process. It is parsed once for all databases, and again only after a change.
-type ConfigFile struct {
-	Path string
-
-	mu     sync.Mutex
-	parsed fs.FileInfo // of the file before it was parsed; nil: it was not
-	file   config.File
-	index  map[string]int  // of the databases in file, by name
-	all    []site.Settings // nil until Databases is called
-	odd    []Oddity        // nil until Oddities is called
-}
-
-// Read returns the configuration as it is now. A service must not prune by a retention that the operator has since
-// raised.
-func (c *ConfigFile) Read() (config.File, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	err := c.refresh()
-	return c.file, err
-}
-
-func (c *ConfigFile) refresh() error {
-	now, _ := os.Stat(c.Path) // ReadConfig reports the error
-	if was := c.parsed; was != nil && now != nil && os.SameFile(was, now) && was.ModTime().Equal(now.ModTime()) &&
-		was.Size() == now.Size() && was.Mode() == now.Mode() {
-		return nil
-	}
-	file, err := ReadConfig(c.Path)
-	if err != nil {
-		return err
-	}
-	c.parsed, c.file, c.index, c.all, c.odd = now, file, map[string]int{}, nil, nil
-	for i, s := range file.Storages {
-		c.index[s.Name] = i
-	}
-	return nil
-}
-
-// Databases returns where each database is. Their addresses are parsed once for all jobs.
-func (c *ConfigFile) Databases() ([]site.Settings, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	err := c.refresh()
-	for _, s := range c.file.Storages[len(c.all):] {
-		c.all = append(c.all, site.Of(s))
-	}
-	return c.all, err
-}
-
-// storage returns the settings of a database as they are now.
-func (c *ConfigFile) storage(name string) (config.Storage, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := c.refresh(); err != nil {
-		return config.Storage{}, err
-	}
-	i, ok := c.index[name]
-	if !ok {
-		names := slices.Sorted(maps.Keys(c.index))
-		next := "give --storage the name of a database in that file, such as " +
-			strings.Join(names[:min(len(names), 5)], ", ")
-		if len(c.index) == 0 {
-			next = noDatabase(c.file)
-		}
-		return config.Storage{}, fault.New(fault.Usage, "%s has no database %q", c.Path, name).
-			Remedy("%s", fault.Text(next))
-	}
-	return c.file.Storages[i], nil
-}
-
 // Configure sets the options that are not on the command line, from the environment, then from the configuration. A
-// database is selected by its name or by a path. If there is neither, the configuration has several databases, and the
-// command is for all of them, Configure returns them instead.
-func (v *Values) Configure() (several []config.Storage, err error) {
+// database is selected by its name or by a path. If that leaves several databases, and the command is for all of them,
+// Configure returns them instead.
+func (v *Values) Configure() (several []Selected, err error) {
 	if !v.command.IsConfigurable() {
 		return nil, nil
 	}
@@ -118,10 +46,27 @@ func (v *Values) Configure() (several []config.Storage, err error) {
 		return nil, err
 	}
 	o := v.options.Shared()
+	o.Host = NewHost(cmp.Or(o.ConfigPath, DefaultConfig))
 	if o.Storage == "" && v.saysWhere() {
 		return nil, v.selectByPath()
 	}
-	file := &ConfigFile{Path: cmp.Or(o.ConfigPath, DefaultConfig)}
+
+	name := o.Storage
+	files, err := o.Host.Select(name)
+	switch {
+	case err != nil:
+		return nil, err
+	case len(files) > 1:
+		return v.selectSites(files)
+	case files[0].isWholeSite(name):
+		o.Storage = ""
+	}
+	several, err = v.selectInSite(files[0])
+	return several, o.Host.ExplainName(name, err)
+}
+
+// selectInSite is Configure when the site is known.
+func (v *Values) selectInSite(file *ConfigFile) (several []Selected, err error) {
 	selected, err := v.selectFrom(file)
 	switch is := v.command.Is; {
 	case err != nil:
@@ -130,8 +75,9 @@ func (v *Values) Configure() (several []config.Storage, err error) {
 		return nil, v.setWithoutFile()
 	case len(selected) == 1:
 		return nil, v.setStorage(file, selected[0])
+	case v.saysWhere(): // a path cannot be that of all databases
 	case is.Has(ForEach | ForAll), is.Has(Recovers) && (IsDirectory(v.Text("output")) || v.writesConfigured()):
-		return selected, v.setFrom(file, selected[0], "parallel", "node-name", "time-zone")
+		return selectedIn(file, selected), v.setFrom(file, selected[0], "parallel", "node-name", "time-zone")
 	case is.Has(Recovers):
 		return nil, ambiguous(file.Path, selected, "\nto recover all of them, create a directory, and give it with -o")
 	}

@@ -3,7 +3,6 @@ package app
 import (
 	"cmp"
 	"errors"
-	"os"
 	"slices"
 	"strings"
 
@@ -30,9 +29,21 @@ func checkKeyPath(value string) error {
 	return nil
 }
 
-// AnyFile returns the configuration, also if no database of it is selected.
+// AnyFile returns the configuration of the selected site, or else the first one that the run may be about.
 func (c *Common) AnyFile() *ConfigFile {
-	return cmp.Or(c.File, &ConfigFile{Path: cmp.Or(c.ConfigPath, os.Getenv("ZODBREPL_CONFIG"), DefaultConfig)})
+	if c.File != nil {
+		return c.File
+	}
+	return filesOf(c)[0]
+}
+
+// filesOf returns the configuration of the selected site, or else those of all sites that the run may be about.
+func filesOf(c *Common) []*ConfigFile {
+	if c.File != nil {
+		return []*ConfigFile{c.File}
+	}
+	files, _ := hostOf(c).Select(c.Storage) // a command that needs the list has reported the error
+	return files
 }
 
 // targets returns the targets among the options, which may be changed in place.

@@ -49,6 +49,6 @@ func (p *Public) admission(listener string, sources []gate.Source) (func(context
 
 // PageSource returns what the status page and its search read.
 func PageSource(c *Common) gate.Source {
-	return gate.Source{Data: c.Data, Files: []string{c.Data},
+	return gate.Source{Data: c.Data, Files: []string{c.Data}, HasNeighbours: hostOf(c).HasNamedSites(),
 		Repositories: []site.Address{c.DB.Repository, c.DB.From}}
 }

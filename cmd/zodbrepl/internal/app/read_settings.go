@@ -52,7 +52,7 @@ func (c *Common) ReadNotifications(operation string) error {
 func (c *Common) ForStep(step *Command) (Common, error) {
 	db, err := c.DB.For(step.Use)
 	s := Common{Command: step.Name, Use: step.Use, Is: step.Is, DB: db,
-		Storage: c.Storage, ConfigPath: cmp.Or(c.ConfigPath, DefaultConfig), File: c.File,
+		Storage: c.Storage, ConfigPath: cmp.Or(c.ConfigPath, DefaultConfig), Host: c.Host, File: c.File,
 		NodeName: c.NodeName, Key: c.Key, IsKeyTyped: c.IsKeyTyped,
 		OutputOptions: c.OutputOptions, placeOptions: c.placeOptions, Given: map[string]bool{}}
 	if step.Use.Has(site.Ships) {

@@ -8,9 +8,9 @@ import (
 	"os"
 	"runtime"
 
-	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/cmd/zodbrepl/internal/journald"
 	"zodbrepl/cmd/zodbrepl/internal/service"
+	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
@@ -32,6 +32,7 @@ type Request struct {
 // Job is the work of a command on one database.
 type Job struct {
 	Storage string // the name of the database if it is one of several
+	Site    string // likewise, the name of its site
 	Options Options
 	// Unresolved is an error in the settings, and Invalid one in the resolved options. Neither hinders another job.
 	Unresolved, Invalid error
@@ -69,10 +70,17 @@ func (r *Request) load(ctx context.Context) (*Request, error) {
 		return r, err
 	}
 	if err == nil {
-		accesskey.Use(cmp.Or(v.options.Shared().ConfigPath, os.Getenv("ZODBREPL_CONFIG"), DefaultConfig))
+		accesskey.Use(pathsOf(filesOf(v.options.Shared()))...)
 		resolved.adviseNodeName()
 	}
 	return resolved, err
+}
+
+func pathsOf(files []*ConfigFile) (paths []string) {
+	for _, file := range files {
+		paths = append(paths, file.Path)
+	}
+	return paths
 }
 
 // resolve adds the environment and the configuration to the options, and makes the jobs.
@@ -81,6 +89,7 @@ func (r *Request) resolve(v *Values) error {
 	if o, ok := v.options.(completer); ok && err == nil {
 		err = o.Complete(r.CommandLine)
 	}
+	timezone.SetSite(v.options.Shared().siteZone) // a path may have selected another site than was assumed so far
 	if err = cmp.Or(err, v.finish()); err != nil {
 		return err
 	}
@@ -92,9 +101,10 @@ func (r *Request) resolve(v *Values) error {
 		return r.checkArguments(v)
 	}
 	at := &sharedMoment{}
-	for _, storage := range several {
-		j := r.jobFor(v.options.Shared().File, storage)
-		j.Options.Shared().moment, r.Jobs = at, append(r.Jobs, j)
+	for _, selected := range several {
+		j := r.jobFor(v.options.Shared().Host, selected)
+		j.Options.Shared().moment = at
+		r.Jobs = append(r.Jobs, j)
 	}
 	sharePings(r.Jobs)
 	return v.options.Shared().checkShared()
@@ -108,10 +118,20 @@ func (r *Request) NewValues() (*Values, error) {
 }
 
 // jobFor returns the job for one of several databases.
-func (r *Request) jobFor(file *ConfigFile, storage config.Storage) Job {
+func (r *Request) jobFor(host *Host, s Selected) Job {
 	v, err := r.NewValues()
-	j := Job{Storage: storage.Name, Options: v.options}
-	j.Unresolved = cmp.Or(err, v.setFromEnvironment(), v.setStorage(file, storage), v.finish())
+	v.options.Shared().Host = host
+	j := Job{Storage: s.Name, Site: s.File.Name(), Options: v.options}
+	if s.Err != nil {
+		v.options.Shared().Storage = s.Name
+		if r.Command.Use.Has(site.Observes) { // the report has a line for this site too
+			v.options.Shared().Unreadable = s.Err
+		} else {
+			j.Unresolved = s.Err
+		}
+		return j
+	}
+	j.Unresolved = cmp.Or(err, v.setFromEnvironment(), v.setStorage(s.File, s.Storage), v.finish())
 	if !r.Command.Is.Has(ForAll) { // its one command line is for databases in different modes
 		j.Invalid = r.validate(v)
 	}

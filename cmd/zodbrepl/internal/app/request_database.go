@@ -50,10 +50,11 @@ func (c *Common) ResolveDatabase(given ...GivenOption) (*Common, error) {
 	}
 	several, err := v.Configure()
 	if len(several) > 0 {
-		return nil, ambiguous(cmp.Or(c.ConfigPath, DefaultConfig), several, "")
+		return nil, ambiguousAmong(c.Command, several)
 	}
 	db := v.options.Shared()
-	c.Storage, c.unconfigured = db.Storage, db.unconfigured
+	c.Storage = db.Storage
+	c.unconfigured = db.unconfigured
 	return db, cmp.Or(err, v.finish())
 }
 

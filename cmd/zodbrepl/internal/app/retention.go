@@ -65,14 +65,14 @@ func PruneTargetsFlag(prunes *bool) cli.Flag {
 		"does, once a day. A target may have its own retention policy: sftp://bms2/x?keep-daily=7")
 }
 
-// retentionReader returns site.Site.ReadRetention for a configuration.
-func retentionReader(command string, file *ConfigFile) func(database string) (site.Retention, error) {
+// retentionReader returns site.Site.ReadRetention for the databases of a host.
+func retentionReader(command string, host *Host) func(database string) (site.Retention, error) {
 	return func(database string) (site.Retention, error) {
 		var o RetentionOptions
 		var shared Common
-		from := file
-		if database == "" {
-			from = nil
+		var from *ConfigFile
+		if database != "" {
+			from = host.FileOf(database)
 		}
 		flags := append(o.KeepFlags(), o.QuarantineFlag(), PruneTargetsFlag(&shared.PruneTargets),
 			shared.TimeZoneFlag())

@@ -31,39 +31,48 @@ func (v *Values) selectByPath() error {
 		return v.setWithoutFile()
 	}
 
-	file := o.AnyFile()
-	all, err := file.Read()
-	if err != nil {
-		const remedy = "correct the file, or run the command as a user who can read it"
-		return cmp.Or(v.withoutConfiguration(err, remedy), v.setWithoutFile())
-	}
-	owners, unknown := ownersOf(all.Storages, given)
+	all, unread := configuredOn(o.Host)
+	owners, unknown := ownersOf(all, given)
 	switch {
+	case len(owners) == 0 && unread != nil:
+		const remedy = "correct the file, or run the command as a user who can read it"
+		return cmp.Or(v.withoutConfiguration(unread, remedy), v.setWithoutFile())
 	case len(owners) == 0 && unknown != nil:
 		const remedy = "run the command again, or select the database with --storage"
 		return cmp.Or(v.withoutConfiguration(unknown, remedy), v.setWithoutFile())
 	case len(owners) > 1 && v.command.Is.Has(ChangesRole):
-		return ambiguous(file.Path, owners, "")
-	case len(owners) != 1 || v.readsIdleRepository(site.Of(owners[0]), given):
+		return ambiguousAmong(v.command.Name, owners)
+	case len(owners) != 1 || v.readsIdleRepository(site.Of(owners[0].Storage), given):
 		return v.setWithoutFile()
 	}
-	if isApart, unknown := v.isApartFrom(site.Of(owners[0]), given); isApart {
+	if isApart, unknown := v.isApartFrom(site.Of(owners[0].Storage), given); isApart {
 		v.noteUnknownTargets(unknown)
-		return cmp.Or(v.borrowFrom(file, owners[0], given), v.setWithoutFile())
+		return cmp.Or(v.borrowFrom(owners[0].File, owners[0].Storage, given), v.setWithoutFile())
 	}
 	// A command for a repository does not become one for Data.fs, unless it needs that or reports on it.
 	isReport := v.command.Use.Has(site.Observes) && !v.command.Is.Has(Serves)
 	v.isWithoutData = !isReport && !slices.Contains(v.missingSettings(), "data")
 	v.isByPath = true
-	return v.setStorage(file, owners[0])
+	return v.setStorage(owners[0].File, owners[0].Storage)
+}
+
+// configuredOn returns the databases of all sites of this user, and the first error of a configuration.
+func configuredOn(host *Host) (all []Selected, err error) {
+	files, err := host.Sites()
+	for _, file := range files {
+		read, unread := file.Read()
+		all = append(all, selectedIn(file, read.Storages)...)
+		err = cmp.Or(err, unread)
+	}
+	return all, err
 }
 
 // ownersOf returns the configured databases that have the given paths. If several have the given Data.fs, and exactly
 // one of them also has the given repository, it returns that one. It also returns an error if a disk did not answer in
 // time: the list may then be missing a database.
-func ownersOf(all []config.Storage, given site.Settings) (owners []config.Storage, unknown error) {
+func ownersOf(all []Selected, given site.Settings) (owners []Selected, unknown error) {
 	for _, s := range all {
-		isOwner, err := site.Of(s).IsSelectedBy(given)
+		isOwner, err := site.Of(s.Storage).IsSelectedBy(given)
 		if isOwner {
 			owners = append(owners, s)
 		}

@@ -34,9 +34,13 @@ func (c *Common) readSite() site.Site {
 	s, _ := BareSite() // main has refused a wrong one
 	s.NodeName = cmp.Or(c.NodeName, s.NodeName)
 
-	file := c.AnyFile()
-	s.File = file.Databases
-	s.ReadRetention = retentionReader(c.Command, file)
+	host := hostOf(c)
+	s.Host = host.Databases
+	s.File = host.Databases // a path may belong to any site, whose key must then apply
+	if c.File != nil {
+		s.File = c.File.Databases
+	}
+	s.ReadRetention = retentionReader(c.Command, host)
 
 	env, _ := EnvironmentDatabase()
 	s.Environment = site.Of(env)
@@ -57,12 +61,11 @@ func (r *Request) Context(parent context.Context) context.Context {
 
 // adviseNodeName adds the node name to the commands that the jobs suggest, unless the environment gives it to them.
 func (r *Request) adviseNodeName() {
-	name := r.Options.Shared().NodeName
 	_, inherited := Setting{Name: "node-name"}.InEnvironment()
-	if nodename.Check(name) != nil || slices.Contains(inherited, name) { // the job reports a wrong name
-		return
-	}
 	for _, j := range r.Jobs {
-		j.Options.Shared().advisedName = name
+		o := j.Options.Shared()
+		if nodename.Check(o.NodeName) == nil && !slices.Contains(inherited, o.NodeName) { // the job reports a wrong one
+			o.advisedName = o.NodeName
+		}
 	}
 }

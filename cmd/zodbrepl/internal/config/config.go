@@ -52,6 +52,7 @@ func (f File) WhyNoDatabase() string {
 type Storage struct {
 	Name     string
 	Settings map[string]Setting
+	Site     string // the named site that it belongs to; "": the default one
 }
 
 // Setting is the value of a setting. Only a list has more than one text.
@@ -165,7 +166,7 @@ func (r reader) file(root *yaml.Node) (File, error) {
 				return r.wrong(key, "the file has more than %d databases", maxStorages).
 					Remedy("split it into several files, and select one with --config")
 			}
-			s := Storage{key.Value, map[string]Setting{}}
+			s := Storage{Name: key.Value, Settings: map[string]Setting{}}
 			file.Storages = append(file.Storages, s)
 			return r.each(value, func(key, value *yaml.Node) error { return r.setting(s.Settings, "", key, value) })
 		})
@@ -174,7 +175,7 @@ func (r reader) file(root *yaml.Node) (File, error) {
 		return File{}, err
 	}
 	if !hasStorages && all["data"].Values != nil && (all["repository"].Values != nil || all["from"].Values != nil) {
-		file.Storages = []Storage{{Only, map[string]Setting{}}}
+		file.Storages = []Storage{{Name: Only, Settings: map[string]Setting{}}}
 	}
 	file.Shared = all
 	names := slices.Sorted(maps.Keys(all))

@@ -25,6 +25,8 @@ type Source struct {
 	Data         string   // the Data.fs of the database, whose owner is admitted; it need not be read
 	Files        []string // files and directories
 	Repositories []site.Address
+	// HasNeighbours: other sites' users are on this host, so not even the names of its targets are public.
+	HasNeighbours bool
 }
 
 // Gate guards the sources of a listener. Several goroutines may use it at once.

@@ -31,7 +31,7 @@ func (g Group) Finish(ctx context.Context, err error, checkFit func([]integrity.
 	for _, p := range g {
 		p.withdraw(ctx)
 		p.release()
-		databases = append(databases, integrity.Database{Name: p.options.DB.Name, Path: p.data})
+		databases = append(databases, integrity.Database{Name: p.options.DB.Configured.NameInZODB(), Path: p.data})
 	}
 	if err == nil && !g[0].options.DryRun {
 		err = checkFit(databases)

@@ -95,7 +95,7 @@ func (q *inquiry) blobsOfData(ctx context.Context) string {
 			return st.Blobs.Directory
 		}
 	}
-	all, _ := q.c.AnyFile().Databases()
+	all, _ := q.c.DB.Site.Databases()
 	for _, s := range all {
 		if site.IsSamePath(s.Data, data) {
 			return s.Blobs

@@ -41,6 +41,8 @@ type Config struct {
 	File config.File // zero: there is none, or it cannot be read
 	// PathOption is the path of the file for a suggested command; "": the command finds the file by itself.
 	PathOption string
+	// SiteOption is the name of the site for a suggested init; "": the host has only this one.
+	SiteOption string
 	// Digests returns a hash of each setting that File has, or could have, for a command. A File requires it.
 	Digests func(command string) map[string]string
 
@@ -64,7 +66,7 @@ type Options struct {
 
 // Check reads the status of the node, and judges it.
 func (n Node) Check(ctx context.Context, o Options) Result {
-	running := n.runningRecord(ctx, o)
+	running, denied := n.runningRecord(ctx, o)
 	now := clock.Now(ctx)
 	s, err := n.readStatus(ctx, o)
 	if err == nil && n.noteNewCopies(ctx, s) {
@@ -83,7 +85,10 @@ func (n Node) Check(ctx context.Context, o Options) Result {
 			r.add(n.ownRepositoryFindings(ctx)...)
 		}
 		r.add(n.plainTextFindings(ctx, s)...)
-		n.assessUnattended(ctx, &r, running, now)
+		if denied == nil {
+			n.assessUnattended(ctx, &r, running, now)
+		}
+		r.add(warnings(denied)...)
 		r.add(warnings(n.Config.Shutout)...)
 		if dir := n.DB.Repository.Local(); dir != "" && !o.NoFindings {
 			s.KeepFindings(ctx, n.Log, backend.Dir(dir))
@@ -113,6 +118,9 @@ func (n Node) diskLimit(where string) timeout.Limit {
 
 // initStep returns a command line of init for the configuration of the node.
 func (n Node) initStep(args ...any) fault.Command {
+	if name := n.Config.SiteOption; name != "" {
+		args = append(args, "--storage", name)
+	}
 	if path := n.Config.PathOption; path != "" {
 		args = append(args, "-o", path)
 	}

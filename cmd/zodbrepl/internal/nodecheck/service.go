@@ -3,6 +3,8 @@ package nodecheck
 import (
 	"cmp"
 	"context"
+	"errors"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -19,17 +21,23 @@ import (
 	"zodbrepl/restore/node"
 )
 
-// runningRecord returns the record of the process that looks after the node. The status reports an unreadable disk.
-func (n Node) runningRecord(ctx context.Context, o Options) service.Record {
+// runningRecord returns the record of the process that looks after the node. It returns an error only if this user
+// may not read that: the status reports an unreadable disk.
+func (n Node) runningRecord(ctx context.Context, o Options) (service.Record, error) {
 	if o.Running != nil {
-		return *o.Running
+		return *o.Running, nil
 	}
 	data := n.DB.Data
 	if data == "" {
-		return service.Record{}
+		return service.Record{}, nil
 	}
-	r, _ := timeout.Get(ctx, n.diskLimit(data), func() (service.Record, error) { return service.Read(data) }, nil)
-	return r
+
+	r, err := timeout.Get(ctx, n.diskLimit(data), func() (service.Record, error) { return service.Read(data) }, nil)
+	if errors.Is(err, fs.ErrPermission) {
+		return r, fault.New(nil, "it is not known whether the service works").Because(err).
+			Remedy("run the command as root, or as a user in the group of %s", fault.Quote(data))
+	}
+	return r, nil
 }
 
 // staleSettingsFindings warns of a process that still runs with settings that have been changed since its start.

@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // ErrDenied means that systemd would refuse the request, or ask for a password.
@@ -63,28 +64,41 @@ func IsAsked() bool {
 // CheckStart returns nil if this user may start the unit, and ErrDenied if not. After any other error, the answer is
 // unknown.
 func CheckStart(ctx context.Context, unit string) error {
-	// A reference needs the same polkit action as a start. It only keeps the unit loaded until busctl exits.
-	err := callSystemd(ctx, "RefUnit", "s", unit)
+	err := reference(ctx, nil, unit)
 	if !errors.Is(err, ErrDenied) {
 		return err
 	}
 
 	// A rule may allow only the verb "start". systemd authorizes this request as a start, and then rejects it:
 	// systemctl(1) allows the job mode "triggering" only for a stop.
-	err = callSystemd(ctx, "StartUnit", "ss", unit, "triggering")
+	err = callSystemd(ctx, nil, "StartUnit", "ss", unit, "triggering")
 	if err != nil && strings.Contains(err.Error(), "only valid for stop") {
 		return nil
 	}
 	return err
 }
 
-// callSystemd calls a method of systemd's manager. It uses busctl, which is a part of systemd, because systemctl may
-// be a substitute that ignores the job mode.
-func callSystemd(ctx context.Context, method ...string) error {
+// MayManage reports whether another user is known to have the right to start and stop a unit. Only root can ask.
+func MayManage(ctx context.Context, user *syscall.Credential, unit string) bool {
+	return reference(ctx, user, unit) == nil
+}
+
+// reference needs the same polkit action as a start or a stop. It only keeps the unit loaded until busctl exits.
+func reference(ctx context.Context, user *syscall.Credential, unit string) error {
+	return callSystemd(ctx, user, "RefUnit", "s", unit)
+}
+
+// callSystemd calls a method of systemd's manager, as another user unless that is nil. It uses busctl, which is a part
+// of systemd, because systemctl may be a substitute that ignores the job mode.
+func callSystemd(ctx context.Context, user *syscall.Credential, method ...string) error {
 	cmd := exec.CommandContext(ctx, "busctl", "--allow-interactive-authorization=no", "call",
 		"org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager")
 	cmd.Args = append(cmd.Args, method...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
+	if user != nil {
+		cmd.Env = []string{"LC_ALL=C"} // root's variables may have secrets
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user, Setsid: true}
+	}
 	output, err := cmd.CombinedOutput()
 	message := strings.Join(strings.Fields(string(output)), " ")
 

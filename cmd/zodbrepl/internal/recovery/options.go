@@ -29,8 +29,7 @@ type Options struct {
 	Jobs                              int  // 0: one for each core
 	QueueSize                         int  // of the ZEO server; 0: see clientcache.QueueSize
 
-	IsRateLimited bool   // Copies limits its reads, so blobs are not read directly from a local directory
-	ConfigPath    string // for messages
+	IsRateLimited bool // Copies limits its reads, so blobs are not read directly from a local directory
 
 	Log *slog.Logger
 	// Progress is called before each attempt, and returns the functions that follow it; nil: nothing is shown.
@@ -67,11 +66,11 @@ func (o Options) OpenCopies(ctx context.Context) (site.Copies, error) {
 	return append(o.DB.CopiesAt(site.Own, o.DB.Repository), targets...).Open(o.Copies.Opener(o.Log)), nil
 }
 
-// configured returns the databases of the configuration. A recovery by paths also works without a readable one.
+// configured returns the databases of all sites. A recovery by paths also works without a readable configuration.
 func (o Options) configured() []site.Settings {
-	if o.DB.Site.File == nil {
+	if o.DB.Site.Host == nil {
 		return nil
 	}
-	all, _ := o.DB.Site.File()
+	all, _ := o.DB.Site.Host()
 	return all
 }

@@ -19,15 +19,32 @@ import (
 // host with many sites, that work would grow with the square of their number.
 const FewDatabases = 8
 
-// Databases returns the databases of the configuration that have a Data.fs.
-func Databases(ctx context.Context, of site.Site) (all []crossref.Database) {
+// siteOf returns the databases of the site that has a Data.fs. No reference leads into another site.
+func siteOf(of site.Site, data string) []site.Settings {
 	configured, _ := of.File() // a command that needs the file has reported the error
-	for _, s := range configured {
+	isOneSite := !slices.ContainsFunc(configured, func(s site.Settings) bool {
+		return s.SiteName != configured[0].SiteName
+	})
+	if isOneSite {
+		return configured
+	}
+
+	i := slices.IndexFunc(configured, func(s site.Settings) bool { return site.IsSamePath(s.Data, data) })
+	if i < 0 {
+		return nil
+	}
+	name := configured[i].SiteName
+	return slices.DeleteFunc(configured, func(s site.Settings) bool { return s.SiteName != name })
+}
+
+// Databases returns those databases of the site of a Data.fs that have a Data.fs themselves.
+func Databases(ctx context.Context, of site.Site, data string) (all []crossref.Database) {
+	for _, s := range siteOf(of, data) {
 		if s.Data == "" {
 			continue
 		}
 
-		db := crossref.Database{Name: s.Name, Data: site.Absolute(s.Data)}
+		db := crossref.Database{Name: s.NameInZODB(), Storage: s.Name, Data: site.Absolute(s.Data)}
 		db.IsStandby, db.Err = timeout.Get(ctx, app.Briefly(db.Data), func() (bool, error) {
 			st, _, err := node.ReadState(ctx, site.Absolute(s.Data))
 			return st.Role == node.Standby, err
@@ -61,7 +78,7 @@ func DatabaseAt(all []crossref.Database, data string) (_ crossref.Database, ok b
 // clears their finding, except in a dry run. With an error there may be more.
 func BrokenInto(ctx context.Context, of site.Site, data string, isDryRun bool, log *slog.Logger) (
 	[]crossref.Break, error) {
-	all := Databases(ctx, of)
+	all := Databases(ctx, of, data)
 	db, ok := DatabaseAt(all, data)
 	if !ok || db.IsStandby {
 		return nil, nil

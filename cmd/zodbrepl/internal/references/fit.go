@@ -46,7 +46,7 @@ func WarnOfMisfit(ctx context.Context, db site.Database, output string, log *slo
 	var databases []integrity.Database
 	for _, s := range configured {
 		if _, err := os.Stat(s.Data); err == nil {
-			databases = append(databases, integrity.Database{Name: s.Name, Path: s.Data})
+			databases = append(databases, integrity.Database{Name: s.NameInZODB(), Path: s.Data})
 		}
 	}
 	if len(databases) < 2 {

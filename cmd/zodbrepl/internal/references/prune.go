@@ -32,7 +32,7 @@ func Recheck(ctx context.Context, pruned site.Database, log *slog.Logger) {
 		return
 	}
 
-	all := Databases(ctx, pruned.Site)
+	all := Databases(ctx, pruned.Site, data)
 	if db, ok := DatabaseAt(all, data); ok {
 		_, _ = crossref.NewExaminer(all).Recheck(ctx, log, db.Name) // verify reports an error
 	}
@@ -48,12 +48,13 @@ func Veto(ctx context.Context, pruned site.Database, keep retention.Keep, log *s
 	if now.Sub(keep.Within.Before(now)) >= verifiedWithin || !isOfOwnRepository(pruned) {
 		return nil
 	}
-	if configured, _ := pruned.Site.File(); len(configured) < 2 || len(configured) > FewDatabases {
+	data := pruned.Owner().Configured.Data
+	if n := len(siteOf(pruned.Site, data)); n < 2 || n > FewDatabases {
 		return nil
 	}
 
-	all := Databases(ctx, pruned.Site)
-	db, ok := DatabaseAt(all, pruned.Owner().Configured.Data)
+	all := Databases(ctx, pruned.Site, data)
+	db, ok := DatabaseAt(all, data)
 	if !ok {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"fmt"
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/nodecheck"
@@ -11,6 +12,23 @@ import (
 // levelColours are those of the levels of check.
 var levelColours = map[triage.Level]ui.Colour{triage.OK: ui.Green, triage.Warning: ui.Yellow,
 	triage.Critical: ui.Red, triage.Unknown: ui.Purple}
+
+// OverviewRows have one line for each database of several sites. isJudged: enough was read to show their levels.
+func OverviewRows(all []nodecheck.Result, isJudged bool) (rows []ui.Row) {
+	for _, r := range all {
+		row := ui.Row{Label: r.Label, Colour: levelColours[r.Level]}
+		switch {
+		case r.Status == nil:
+			row.Text = fmt.Sprintf("%-8s  %s", r.Level, r.Summary)
+		case isJudged:
+			row.Text = fmt.Sprintf("%-8s  %s", r.Level, roleText(*r.Status))
+		default:
+			row = ui.Row{Label: r.Label, Text: roleText(*r.Status)}
+		}
+		rows = append(rows, row)
+	}
+	return append(rows, ui.Row{})
+}
 
 // FindingRows are what check finds, the gravest first, each with its remedy.
 func FindingRows(all []nodecheck.Result) (rows []ui.Row) {

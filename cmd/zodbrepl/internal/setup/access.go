@@ -80,6 +80,9 @@ func needsOtherAccess(err error) bool { return err != nil && !errors.Is(err, wor
 
 // tryAccessKey reads a target again with a key, or with none of init's.
 func (s *surveyor) tryAccessKey(ctx context.Context, db *initDatabase, target site.Address, key accesskey.Key) error {
+	if err := s.refuseSharedAccessKey(db, key.ID); err != nil {
+		return err
+	}
 	before := s.accessKeys
 	if key.ID != "" {
 		s.accessKeys = append(slices.Clip(before), newAccessKey{db, target, key})

@@ -2,12 +2,8 @@ package setup
 
 import (
 	"context"
-	"io/fs"
-	"os"
 	"os/exec"
-	"slices"
 	"strings"
-	"syscall"
 	"unicode"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
@@ -16,7 +12,6 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/notify"
 	"zodbrepl/internal/sys/crashpoint"
-	"zodbrepl/internal/sys/durable"
 )
 
 // alerts sets up --mail and --ping.
@@ -71,7 +66,7 @@ func (a alerts) setAlerts(ctx context.Context) error {
 	}
 
 	if a.ping != "" {
-		if err := a.hideConfig(); err != nil {
+		if err := makeFilePrivate(a.configTarget(), a.owners()); err != nil {
 			return err
 		}
 		crashpoint.At(ctx, "init: configuration hidden")
@@ -99,52 +94,4 @@ func (a alerts) refuseOwnNotify() error {
 		}
 	}
 	return nil
-}
-
-// hideConfig takes the configuration away from other users, and lets the user of the service read it by his group.
-func (a alerts) hideConfig() error {
-	f, err := durable.Open(a.configTarget(), os.O_RDONLY, 0)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	fi, err := f.Stat()
-	if err != nil {
-		return err
-	}
-
-	mode, group := fi.Mode().Perm()&^0o007, fi.Sys().(*syscall.Stat_t).Gid
-	var readers []*syscall.Credential
-	for _, db := range a.Databases {
-		if c := db.owner.Credential(); c.Uid != 0 && c.Uid != app.UIDOf(fi) {
-			readers = append(readers, c)
-		}
-	}
-	isOutside := func(c *syscall.Credential) bool { return c.Gid != group && !slices.Contains(c.Groups, group) }
-	if slices.ContainsFunc(readers, isOutside) {
-		group, mode = readers[0].Gid, mode&^0o070
-	}
-	if slices.ContainsFunc(readers, isOutside) {
-		return fault.New(nil, "init: the users of the databases have no group by which they could read %s", a.Config).
-			Remedy("give that file a group of which they all are members, and run init again")
-	}
-	if len(readers) > 0 {
-		mode |= 0o040
-	}
-
-	if err := setGroupAndMode(f, group, mode); err != nil {
-		return fault.New(nil, "init: cannot make %s private", a.Config).Because(err).Remedy("run init as root")
-	}
-	return nil
-}
-
-// setGroupAndMode changes the group first, so that the service can read the file at all times.
-func setGroupAndMode(f *os.File, group uint32, mode fs.FileMode) error {
-	if err := f.Chown(-1, int(group)); err != nil {
-		return err
-	}
-	if err := f.Chmod(mode); err != nil {
-		return err
-	}
-	return f.Sync()
 }

@@ -99,7 +99,7 @@ func (s *setup) planConfig(ctx context.Context) (c configChange, err error) {
 	}
 	if err != nil {
 		return c, fault.New(fault.Usage, "%s already has databases", s.Config).Because(err).
-			Remedy("edit that file, or give a new one with -o")
+			Remedy("edit that file")
 	}
 	if err := mayCreate(filepath.Dir(s.configTarget())); err != nil && c.text != nil {
 		return c, fault.New(nil, "cannot write %s", s.Config).Because(err).
@@ -250,5 +250,5 @@ func (s *setup) writeConfig(ctx context.Context, c configChange) error {
 	}
 	s.Written = append(s.Written, s.Config)
 	crashpoint.At(ctx, "init: configuration written")
-	return nil
+	return s.hideDefaultSite()
 }

@@ -34,7 +34,7 @@ func (h *host) asksForNothingNew() bool {
 		isIn := func(list []site.Address, typed string) bool {
 			a := site.Parse(typed)
 			return slices.ContainsFunc(list, func(b site.Address) bool {
-				return (a.LeadsTo(b) || a.Below(st.Name).LeadsTo(b)) && hasOptionsOf(b, a)
+				return h.standsFor(a, st.Name, b) && hasOptionsOf(b, a)
 			})
 		}
 		if h.Given["repository"] && !isIn([]site.Address{has.Repository}, h.Repository) {
@@ -49,6 +49,23 @@ func (h *host) asksForNothingNew() bool {
 		}
 	}
 	return len(h.Arguments) == 0 || hasStoragesOf(file, siteConfigsAt(h.Arguments[0]))
+}
+
+// standsFor reports whether a typed repository or target is the one that a database has, or the directory above it.
+func (h *host) standsFor(typed site.Address, database string, has site.Address) bool {
+	return typed.LeadsTo(has) || typed.Below(h.subdirectoryOf(database)).LeadsTo(has)
+}
+
+// isTyped reports whether --target names a target of a database.
+func (h *host) isTyped(database string, target site.Address) bool {
+	for _, list := range h.targets {
+		for _, typed := range config.SplitPlaces(list) {
+			if h.standsFor(site.Parse(typed), database, target) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // hasOptionsOf reports whether an address has each option of a typed one.
@@ -88,6 +105,10 @@ func hasStoragesOf(file config.File, found []siteConfig) bool {
 // loadDatabases takes the databases from the configuration.
 func (h *host) loadDatabases(ctx context.Context) error {
 	file, err := app.ReadConfig(h.Config)
+	if errors.Is(err, fs.ErrNotExist) && h.file.Site != "" {
+		return fault.New(fault.Usage, "init: this host has no site %q", h.file.Site).
+			Remedy("correct the name, or first add the site, with its zeo.conf, --target and --start")
+	}
 	if err != nil {
 		return err
 	}
@@ -113,11 +134,7 @@ func (h *host) loadDatabases(ctx context.Context) error {
 
 // readNode finds the owner and the role of a database. ifMissing begins the error about its directory.
 func (db *initDatabase) readNode(ctx context.Context, ifMissing *fault.Error) error {
-	fi, err := os.Stat(db.Data)
-	exists := err == nil
-	if errors.Is(err, fs.ErrNotExist) {
-		fi, err = os.Stat(filepath.Dir(db.Data))
-	}
+	fi, exists, err := statDataOrDirectory(db.Data)
 	if err != nil {
 		return ifMissing.Because(err).
 			Remedy("run init on the host or in the container of the server, as its user or as root\n" +
@@ -128,6 +145,16 @@ func (db *initDatabase) readNode(ctx context.Context, ifMissing *fault.Error) er
 	db.owner, db.role = app.OwnerOf(fi), state.Role
 	db.isMaster = exists && state.Role != node.Standby
 	return err
+}
+
+// statDataOrDirectory describes a Data.fs, or its directory if the file does not exist.
+func statDataOrDirectory(data string) (fi fs.FileInfo, exists bool, err error) {
+	fi, err = os.Stat(data)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return fi, err == nil, err
+	}
+	fi, err = os.Stat(filepath.Dir(data))
+	return fi, false, err
 }
 
 // takeSettings gives the databases what a configuration says about them.

@@ -42,6 +42,7 @@ func (s *setup) addDatabases(ctx context.Context, site siteConfig) error {
 			return err
 		}
 	}
+	s.nameDatabases()
 	return nil
 }
 
@@ -50,7 +51,7 @@ func (s *setup) freeName(storage string) string {
 	base := strings.Join(strings.FieldsFunc(storage, func(r rune) bool {
 		return !strings.ContainsRune("abcdefghijklmnopqrstuvwxyz0123456789_.-", r)
 	}), "-")
-	base = cmp.Or(strings.TrimLeft(base[:min(len(base), maxDerivedName)], "_.-"), "storage")
+	base = cmp.Or(strings.TrimLeft(base[:min(len(base), maxDerivedName-len(s.siteName))], "_.-"), "storage")
 	name := base
 	for n := 2; slices.ContainsFunc(s.Databases, func(db *initDatabase) bool { return db.Name == name }); n++ {
 		name = fmt.Sprintf("%s-%d", base, n)

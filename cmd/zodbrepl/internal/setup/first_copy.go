@@ -144,7 +144,8 @@ func serviceProblem(db *initDatabase) (service.Record, error) {
 
 func (f firstCopy) readStatus(ctx context.Context, db *initDatabase) (status nodeStatus, err error) {
 	var problem strings.Builder
-	out, err := db.account().Output(ctx, nil, &problem, "status", "--json", "--config", f.Config, "--storage", db.Name)
+	out, err := db.account().Output(ctx, nil, &problem, "status", "--json", "--config", f.hostConfig(),
+		"--storage", db.Name)
 	if err != nil {
 		line, _, _ := strings.Cut(problem.String(), "\n")
 		return status, fault.New(nil, "init: status has failed: %s", cmp.Or(line, err.Error()))

@@ -54,6 +54,7 @@ func (s *setup) planGuided(ctx context.Context) (change configChange, err error)
 
 	for _, step := range []func(context.Context) error{
 		s.starter.planUnits,
+		s.refuseSharing,
 		func(context.Context) error { return s.keys.planKeys() },
 		s.copies.surveyTargets,
 		s.roles.chooseRole,
@@ -76,6 +77,9 @@ func (s *setup) planGuided(ctx context.Context) (change configChange, err error)
 
 // writeGuided writes the directories, the keys and the role, and then the configuration that needs them.
 func (s *setup) writeGuided(ctx context.Context, change configChange) error {
+	if err := s.separateSites(ctx); err != nil {
+		return err
+	}
 	if !s.isConfigured {
 		if err := s.makeDirectories(ctx); err != nil {
 			return err

@@ -21,6 +21,11 @@ type host struct {
 	Result
 	isConfigured bool // the databases are those of the configuration, not of a zeo.conf
 
+	sites      *app.Host
+	file       *app.ConfigFile // of this site; its path is Config
+	siteName   string          // with which the names of its databases begin; "": they are those in zeo.conf
+	neighbours []resident      // the databases of the other sites
+
 	dialog    *dialog // nil: nobody can be asked
 	out       *ui.Console
 	shown     shown
@@ -57,10 +62,14 @@ func (h *host) configTarget() string {
 	return h.Config
 }
 
+// hostConfig returns the configuration that commands are given. They find a named site beside it.
+func (h *host) hostConfig() string { return h.sites.Default.Path }
+
 // commandOf returns a command line that reads the written configuration. Typed by root, it runs as the owner of db.
 func (h *host) commandOf(db *initDatabase, words ...string) string {
-	if h.Config != app.DefaultConfig || cmp.Or(os.Getenv("ZODBREPL_CONFIG"), app.DefaultConfig) != app.DefaultConfig {
-		words = append(slices.Clip(words), "--config", h.Config)
+	inherited := cmp.Or(os.Getenv("ZODBREPL_CONFIG"), app.DefaultConfig)
+	if h.hostConfig() != app.DefaultConfig || inherited != app.DefaultConfig {
+		words = append(slices.Clip(words), "--config", h.hostConfig())
 	}
 	switch o := db.owner; {
 	case !o.IsImpersonated():
@@ -73,11 +82,23 @@ func (h *host) commandOf(db *initDatabase, words ...string) string {
 	}
 }
 
-// initCommand returns a command line of init for the configuration of this run.
+// initCommand returns a command line of init for the site of this run.
 func (h *host) initCommand(options ...string) string {
+	name := h.siteName
+	if name == "" && h.isOneOfSeveral() {
+		name = h.file.Name()
+	}
+	return h.initCommandFor(name, options...)
+}
+
+// initCommandFor returns a command line of init for the site with a name, which may be "".
+func (h *host) initCommandFor(name string, options ...string) string {
 	words := append([]string{"init"}, options...)
-	if h.Config != app.DefaultConfig {
-		words = append(words, "-o", h.Config)
+	if name != "" {
+		words = append(words, "--storage", name)
+	}
+	if h.hostConfig() != app.DefaultConfig {
+		words = append(words, "-o", h.hostConfig())
 	}
 	return programLine(words)
 }

@@ -87,9 +87,13 @@ func (k *keyring) isFor(db *initDatabase, target site.Address) bool {
 
 // planKeys reads the keys, and refuses one that is not this host's.
 func (k *keyring) planKeys() (err error) {
-	k.dir = filepath.Join(filepath.Dir(k.Config), "keys")
-	if _, inherited := (app.Setting{Name: "key"}).InEnvironment(); k.Key == "" && !k.isConfigured {
+	k.dir = k.directory(1)
+	if variable, inherited := (app.Setting{Name: "key"}).InEnvironment(); k.Key == "" && !k.isConfigured {
 		k.Key = cmp.Or(inherited...)
+		if k.encrypt && site.IsKey(k.Key) {
+			return fault.New(fault.Usage, "init: --encrypt makes new keys, but %s names an existing one", variable).
+				Remedy("unset that variable\nto use its key, omit --encrypt")
+		}
 	}
 	if site.IsKey(k.Key) {
 		if k.typed, err = readKey(site.Absolute(k.Key)); err != nil {
@@ -108,30 +112,7 @@ func (k *keyring) planKeys() (err error) {
 		return nil
 	}
 
-	kept, err := k.kept()
-	if err != nil {
-		return err
-	}
-	if path := k.namedInDirectory(); kept == nil && path != "" { // any key that init wrote would take its place
-		return fault.New(fault.Usage, "init: %s names the key %s, which is missing", k.Config, path).
-			Remedy("first give your copy of recovery.key, without --target: %s", k.initCommand("--key", "COPY"))
-	}
-	k.opening = cmp.Or(k.typed, kept)
-	k.areNew = k.opening == nil
-	return refuseOtherKey(k.typed, kept)
-}
-
-// namedInDirectory returns a key in the directory that a database of the existing configuration uses, or "".
-func (k *keyring) namedInDirectory() string {
-	file, _ := app.ReadConfig(k.Config) // planConfig reports an error
-	for _, st := range file.Storages {
-		for _, path := range []string{k.path(encrypted.WriterFile), k.path(encrypted.RecoveryFile)} {
-			if site.Of(st).UsesKey(path) {
-				return path
-			}
-		}
-	}
-	return ""
+	return k.planNewKeys()
 }
 
 // kept returns the stronger one of the keys in the directory, nil if there is none.
@@ -158,7 +139,13 @@ func refuseOtherKey(key, has *heldKey) error {
 
 // planConfiguredKeys is planKeys for a host that is set up.
 func (k *keyring) planConfiguredKeys() (err error) {
+	if err := k.useKeysOfTypedTargets(); err != nil {
+		return err
+	}
 	path := k.configuredKeyPath()
+	if k.isKeyDirectory(path) {
+		k.dir = filepath.Dir(path)
+	}
 	if path == "" {
 		if k.encrypt || k.typed != nil {
 			return fault.New(fault.Usage, "init: the targets in %s are not encrypted", k.Config).
@@ -177,6 +164,9 @@ func (k *keyring) planConfiguredKeys() (err error) {
 	}
 	if err := refuseOtherKey(k.typed, k.configured); err != nil {
 		return err
+	}
+	if k.encrypt && k.typed == nil {
+		k.did("key", "the targets are encrypted already, and keep the existing key %s", path)
 	}
 	k.opening = k.typed
 	if k.typed == nil || !k.movesKey() {
@@ -286,7 +276,7 @@ func (k *keyring) keepKeys(ctx context.Context) error {
 	var err error
 	switch {
 	case k.areNew:
-		_, err = encrypted.Generate(k.dir)
+		_, err = encrypted.GenerateFor(k.dir, k.purpose())
 		k.Written = append(k.Written, recovery, writer)
 	case app.IsPresent(k.serviceKey()):
 	case k.hasStandby():

@@ -27,10 +27,13 @@ import (
 
 // choosePlaces gives each database its repository and its targets.
 func (s *setup) choosePlaces(ctx context.Context) (err error) {
-	if dir := s.configuredRepository(); dir != "" && !s.Given["repository"] && len(s.targets) > 0 {
-		err = s.setRepository(dir)
-	} else {
+	switch configured := s.configuredRepository(); {
+	case s.Given["repository"]:
 		err = s.setRepository(s.Repository)
+	case len(s.targets) > 0:
+		err = s.setRepository(configured)
+	default:
+		err = s.setRepository("")
 	}
 	given := s.targets
 	s.targets = nil
@@ -121,11 +124,11 @@ func (s *setup) partOf(where string, db *initDatabase) string {
 	if end < 0 || filepath.IsAbs(where) {
 		end = len(where)
 	}
-	return strings.TrimSuffix(where[:end], "/") + "/" + db.Name + where[end:]
+	return strings.TrimSuffix(where[:end], "/") + "/" + s.subdirectoryOf(db.Name) + where[end:]
 }
 
 func (s *setup) setRepository(where string) error {
-	where = cmp.Or(where, defaultRepository)
+	where = cmp.Or(where, s.defaultRepository())
 	if err := transport.CheckTarget(where); err != nil {
 		return err
 	}

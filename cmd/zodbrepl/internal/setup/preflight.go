@@ -22,7 +22,7 @@ func (s *setup) preflight(ctx context.Context) error {
 		}
 	}
 	for _, db := range s.Databases {
-		if err := db.preflight(ctx, s.Config); err != nil {
+		if err := db.preflight(ctx, s.hostConfig()); err != nil {
 			db.Level = triage.Unknown
 			db.Findings = []monitor.Finding{{Level: db.Level, Text: "the preflight did not run: " + err.Error(),
 				Next: fault.Text("make sure that the user " + db.Account + " may run zodbrepl " +

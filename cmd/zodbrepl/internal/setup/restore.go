@@ -165,7 +165,7 @@ func (r restorer) recoverDatabases(ctx context.Context) error {
 		if !r.restore || r.hasTakenOver(ctx, db) {
 			continue
 		}
-		if db.isMaster && db.preflight(ctx, r.Config) == nil && db.takeOver {
+		if db.isMaster && db.preflight(ctx, r.hostConfig()) == nil && db.takeOver {
 			continue
 		}
 
@@ -308,7 +308,7 @@ func (r restorer) adopt(ctx context.Context, db *initDatabase) error {
 
 // runFor runs a command as the user of a database, and returns its result. The command prints its own error.
 func (r restorer) runFor(ctx context.Context, db *initDatabase, key []byte, words ...string) (string, error) {
-	words = append(words, "--config", r.Config, "--storage", db.Name)
+	words = append(words, "--config", r.hostConfig(), "--storage", db.Name)
 	out, err := db.account().OutputWithBars(ctx, key, r.out, words...)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && ctx.Err() == nil {
 		return "", fault.New(nil, "init: %s has exited with code %d", words[0], exit.ExitCode()).

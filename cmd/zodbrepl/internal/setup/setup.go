@@ -1,10 +1,7 @@
 package setup
 
 import (
-	"cmp"
 	"context"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -42,9 +39,13 @@ did its jobs. It waits for the first backup, which continues after Ctrl-C,
 and recovers from each target on trial. Without systemd, and without --start,
 it prints the commands to run.
 
---encrypt leaves recovery.key in the directory keys beside the configuration.
-Store a copy elsewhere. Given that copy with --key, init compares the two,
-and removes its own from a master.
+--encrypt makes new keys, and leaves recovery.key in a directory beside the
+configuration. Store a copy elsewhere. Given that copy with --key, init
+compares the two, and removes its own from a master.
+
+With a new name, --storage adds another site to this host. It gets its own
+configuration, repository, keys and service, which no other site's user can
+read. With the name of a site, all other options apply to that site.
 
 On a host that is set up, --mail and --ping change only those settings.
 
@@ -54,7 +55,7 @@ preflight is CRITICAL or UNKNOWN, it exits with code 1. After any failure,
 correct the problem, and run the same command again.`,
 		Example: "zodbrepl init --target s3://acme-backup/plone --encrypt --start",
 		Codes:   []int{3, 4, 75},
-		Usual:   "target encrypt key standby restore start mail ping",
+		Usual:   "target storage encrypt key standby restore start mail ping",
 		Unused: []app.Unused{
 			{Options: "old-master-off", Why: "requires --restore",
 				When: func(v *app.Values) bool { return !v.IsOn("restore") }},
@@ -82,13 +83,14 @@ type options struct {
 func (o *options) Flags() []cli.Flag {
 	return []cli.Flag{
 		app.TextFlag(&o.Repository, "repository r", defaultRepository,
-			"the `DIR` of the repository, which is created"),
+			"the `DIR` of the repository, which is created; for a named site, -NAME is appended to the default"),
+		app.TextFlag(&o.Storage, "storage", "", "add or change the site `NAME`, one of several on this host"),
 		app.ListFlag(&o.targets, "target", "copy the backups to `TARGET`: an existing directory, or "+
 			transport.RemoteForms()),
 		app.TextFlag(&o.output, "output o", "", "write the configuration to `FILE`; by default $ZODBREPL_CONFIG, or "+
 			app.DefaultConfig),
 		app.BoolFlag(&o.start, "start", "start the service, and test its first backup"),
-		app.BoolFlag(&o.encrypt, "encrypt", "create the keys, and encrypt the targets"),
+		app.BoolFlag(&o.encrypt, "encrypt", "create new keys, and encrypt the targets"),
 		app.BoolFlag(&o.standby, "standby", "make this new host a standby of the target"),
 		app.BoolFlag(&o.restore, "restore", "recover a lost site, and become its master"),
 		app.BoolFlag(&o.isOldMasterOff, "old-master-off",
@@ -186,9 +188,8 @@ func runInit(ctx context.Context, o *options, out *ui.Console) error {
 		Keeping("Data.fs is unchanged; init wrote %s", strings.Join(s.Written, ", "))
 }
 
-func (s *setup) run(ctx context.Context) (err error) {
-	s.Config, err = filepath.Abs(cmp.Or(s.output, os.Getenv("ZODBREPL_CONFIG"), app.DefaultConfig))
-	if err != nil {
+func (s *setup) run(ctx context.Context) error {
+	if err := s.chooseSite(); err != nil {
 		return err
 	}
 	if err := s.alerts.checkAlerts(); err != nil {
@@ -212,6 +213,9 @@ func (s *setup) runPlain(ctx context.Context) error {
 	if err := s.planDatabases(ctx); err != nil {
 		return err
 	}
+	if err := s.refuseSharing(ctx); err != nil {
+		return err
+	}
 	if err := s.chooseKey(); err != nil {
 		return err
 	}
@@ -226,6 +230,9 @@ func (s *setup) runPlain(ctx context.Context) error {
 		return err
 	}
 
+	if err := s.separateSites(ctx); err != nil {
+		return err
+	}
 	if err := s.makeDirectories(ctx); err != nil {
 		return err
 	}
@@ -257,6 +264,9 @@ func (s *setup) planDatabases(ctx context.Context) error {
 		return err
 	}
 	if err := s.addDatabases(ctx, site); err != nil {
+		return err
+	}
+	if err := s.refuseOtherSite(); err != nil {
 		return err
 	}
 	return s.choosePlaces(ctx)

@@ -98,6 +98,8 @@ func (s *setup) findSite(ctx context.Context) (site siteConfig, err error) {
 	where := "."
 	if len(s.Arguments) > 0 {
 		where = s.Arguments[0]
+	} else if file, _ := s.file.Read(); file.SiteConfig != "" && s.isOneOfSeveral() { // a search would find them all
+		where = file.SiteConfig
 	}
 	found := siteConfigsAt(where)
 	if len(found) == 0 && len(s.Arguments) == 0 {

@@ -27,16 +27,25 @@ type starter struct {
 }
 
 // managesUnits reports whether this run can start the service through systemd.
-func (s *starter) managesUnits() bool {
+func managesUnits() bool {
 	return Systemd.Has(units.Template) && (os.Geteuid() == 0 || Systemd.Root != "/")
+}
+
+// systemd returns the service manager, as far as it concerns this site.
+func (s *starter) systemd() units.Systemd {
+	manager := Systemd
+	if s.file.Site != "" {
+		manager.SiteDir = filepath.Dir(s.Config)
+	}
+	return manager
 }
 
 // planUnits finds the units that --start replaces.
 func (s *starter) planUnits(ctx context.Context) error {
-	if !s.start || !s.managesUnits() {
+	if !s.start || !managesUnits() {
 		return nil
 	}
-	old, err := Systemd.Survey(ctx, s.names())
+	old, err := s.systemd().Survey(ctx, s.names())
 	if err != nil {
 		return err
 	}
@@ -47,9 +56,9 @@ func (s *starter) planUnits(ctx context.Context) error {
 
 	for _, db := range s.Databases {
 		e := old.Earlier[db.Name]
-		if has := configOf(e); e.IsInUse && !site.IsSamePath(has, s.Config) {
+		if has := configOf(e); e.IsInUse && !site.IsSamePath(has, s.hostConfig()) {
 			return fault.New(fault.Refused, "init: %s runs with the configuration %s", e.Unit, has).
-				Remedy("give that file with -o")
+				Remedy(addAnotherSite + ", and omit -o\nto change the site of that unit, give its file with -o")
 		}
 		if err := db.useAccount(e); err != nil {
 			return err
@@ -60,15 +69,15 @@ func (s *starter) planUnits(ctx context.Context) error {
 
 // readUnitAccounts makes the children of init run as the units do.
 func (s *starter) readUnitAccounts(ctx context.Context) error {
-	if !s.managesUnits() {
+	if !managesUnits() {
 		return nil
 	}
 	for _, db := range s.Databases {
-		e, err := Systemd.ServiceOf(ctx, db.Name)
+		e, err := s.systemd().ServiceOf(ctx, db.Name)
 		if err != nil {
 			return err
 		}
-		if !e.IsInUse || !site.IsSamePath(configOf(e), s.Config) {
+		if !e.IsInUse || !site.IsSamePath(configOf(e), s.hostConfig()) {
 			continue
 		}
 		if err := db.useAccount(e); err != nil {
@@ -133,7 +142,7 @@ func (s *starter) startServices(ctx context.Context) (runs bool, err error) {
 	if s.start {
 		s.adviseOnOldJobs()
 	}
-	if !s.start || !s.managesUnits() {
+	if !s.start || !managesUnits() {
 		if !slices.ContainsFunc(s.Databases, func(db *initDatabase) bool { return !service.Runs(db.Data) }) {
 			return s.start, nil
 		}
@@ -145,7 +154,7 @@ func (s *starter) startServices(ctx context.Context) (runs bool, err error) {
 	for _, db := range s.Databases {
 		services = append(services, s.serviceOf(db))
 	}
-	written, err := Systemd.Start(ctx, services, s.oldUnits)
+	written, err := s.systemd().Start(ctx, services, s.oldUnits)
 	s.Written = append(s.Written, written...)
 	if err != nil {
 		return false, err
@@ -164,8 +173,8 @@ func (s *starter) serviceOf(db *initDatabase) units.Service {
 	if db.owner.Account == nil {
 		unit.Group = strconv.Itoa(int(db.owner.Credential().Gid))
 	}
-	if s.Config != app.DefaultConfig {
-		unit.Env = []string{"ZODBREPL_CONFIG=" + s.Config}
+	if s.hostConfig() != app.DefaultConfig {
+		unit.Env = []string{"ZODBREPL_CONFIG=" + s.hostConfig()}
 	}
 	dirs := []string{filepath.Dir(db.Data), db.Blobs, db.Repository, db.from.Dir, app.First(db.settings, "scratch")}
 	if db.Blobs != "" { // blobs that are given up go to a directory beside it
@@ -201,6 +210,10 @@ var oldUnitName = regexp.MustCompile(`\bzodbrepl-(live|watch|backup)\b`)
 // adviseOnOldJobs warns of what would start the jobs of the service a second time, and is not init's to change.
 func (s *starter) adviseOnOldJobs() {
 	for _, path := range Systemd.CronFiles() {
+		if s.file.Site != "" {
+			s.warn("%s runs zodbrepl: a line whose user may read several sites needs --storage", path)
+			continue
+		}
 		s.warn("%s runs zodbrepl: remove its lines for backup, verify and drill, which the service does; remove one "+
 			"for prune if the setting prune is on, and one for check if you have alerts", path)
 	}

@@ -62,6 +62,10 @@ func (s *setup) addSteps(units bool) {
 		s.addTargetSteps()
 		return
 	}
+	if s.file.Site != "" { // the separate units and the timers run as the user of the default site
+		s.starter.addServiceStep()
+		return
+	}
 	if obstacle := s.unitObstacle(); units && obstacle != "" {
 		s.warn("the systemd units need systemctl edit before you use them: %s", obstacle)
 		units = false
@@ -180,17 +184,14 @@ func (s *setup) standbyKeys(followed site.Address) standbyKeys {
 
 // initLine returns the command line that repeats this run with the given key and targets.
 func (s *setup) initLine(key string, targets ...string) string {
-	words := []string{"init", s.SiteConfig, "-r", s.Repository}
+	words := []string{s.SiteConfig, "-r", s.Repository}
 	for _, target := range targets {
 		words = append(words, "--target", target)
 	}
 	if key != "" {
 		words = append(words, "--key", key)
 	}
-	if s.Config != app.DefaultConfig {
-		words = append(words, "-o", s.Config)
-	}
-	return programLine(words)
+	return s.initCommand(words...)
 }
 
 // programLine returns a command line of this program for a shell: with its path, unless PATH leads to it.

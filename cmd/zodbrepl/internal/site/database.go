@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/incremental/backend"
@@ -36,6 +37,7 @@ func (u Use) Has(uses Use) bool { return u&uses != 0 }
 type Settings struct {
 	Name, Data, Blobs, Key string
 	NodeName, MinFree      string
+	SiteName               string // of a database in the configuration of a named site
 	Repository, From       Address
 	Targets                []Address // nil: not set
 }
@@ -45,7 +47,18 @@ func Of(s config.Storage) Settings {
 	one := func(name string) string { return cmp.Or(s.Settings[name].Values...) }
 	return Settings{Name: s.Name, Data: one("data"), Blobs: one("blobs"), Key: one("key"), NodeName: one("node-name"),
 		Repository: Parse(one("repository")), From: Parse(one("from")),
-		Targets: ParseAll(s.Settings["targets"].Values), MinFree: one("min-free")}
+		Targets: ParseAll(s.Settings["targets"].Values), MinFree: one("min-free"), SiteName: s.Site}
+}
+
+// NameInZODB returns the name by which zope.conf and the other databases of its site refer to a configured database.
+func (s Settings) NameInZODB() string {
+	switch s.SiteName {
+	case "":
+		return s.Name
+	case s.Name:
+		return config.Only
+	}
+	return strings.TrimPrefix(s.Name, s.SiteName+".")
 }
 
 // Addresses returns the repositories that the database backs up to, ships to, or follows.

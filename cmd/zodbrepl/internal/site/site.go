@@ -31,8 +31,11 @@ type Site struct {
 	EnvMinFree     string   // min-free in the environment
 	TargetsError   error    // why the targets in the environment are not known
 
-	// File returns the databases of the configuration, also if none is selected. It is called only if they matter.
+	// File returns the databases of the selected site, or if there is none those of Host. It is called only if they
+	// matter.
 	File func() ([]Settings, error)
+	// Host returns the databases of all sites that this user may read.
+	Host func() ([]Settings, error)
 	// ReadRetention returns the settings of the environment, and then of the named database of the configuration.
 	// The name "" stands for the environment alone.
 	ReadRetention func(database string) (Retention, error)

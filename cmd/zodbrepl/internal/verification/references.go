@@ -24,6 +24,7 @@ type References struct {
 	IsForAll bool // each database has a job
 
 	mu        sync.Mutex
+	siteName  string // of the databases
 	databases []crossref.Database
 	examiner  *crossref.Examiner // nil until a job needs it
 }
@@ -36,8 +37,9 @@ func (r *References) verify(ctx context.Context, o Options) ([]crossref.Break, e
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.examiner == nil {
-		r.databases = references.Databases(ctx, o.DB.Site)
+	if r.examiner == nil || r.siteName != o.DB.Configured.SiteName { // the jobs come site by site
+		r.siteName = o.DB.Configured.SiteName
+		r.databases = references.Databases(ctx, o.DB.Site, o.DB.Configured.Data)
 		r.examiner = crossref.NewExaminer(r.databases)
 	}
 	own, ok := references.DatabaseAt(r.databases, o.DB.Configured.Data)
@@ -105,7 +107,7 @@ func logUnmendable(ctx context.Context, log *slog.Logger, to crossref.Database, 
 			"objects", len(report.Lost), "reason", report.Lost[0].String(), "next",
 			fault.Stepf("to search the targets of the database %s: %s\n"+
 				"if no copy has them, delete the items that refer to them",
-				to.Name, fault.Run("repair", "--storage", to.Name)))
+				to.Storage, fault.Run("repair", "--storage", to.Storage)))
 	}
 	if report.Unread == nil {
 		return

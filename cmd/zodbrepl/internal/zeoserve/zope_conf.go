@@ -33,7 +33,7 @@ func zopeConf(listen zeo.ListenOptions, certificate string, databases []Database
 
 	root := rootDatabase(databases)
 	for i, d := range databases {
-		name := confValue(cmp.Or(d.DB.Name, "main"))
+		name := confValue(cmp.Or(d.DB.Configured.NameInZODB(), d.DB.Name, "main"))
 		plain.Fprintf(w, "<zodb_db %s>\n", name)
 		if len(databases) > 1 {
 			fmt.Fprintln(w, "  # The name and the mount point must be those in the site's own zope.conf.")

@@ -23,6 +23,23 @@ import (
 type Systemd struct {
 	Root      string // the directory that has etc, run and usr
 	Systemctl func(ctx context.Context, args ...string) (stdout string, err error)
+
+	// SiteDir is the directory of the named site whose services are meant; "": they are the default site's. The timers
+	// for all databases, and the EnvironmentFile of the template, belong to the default site.
+	SiteDir string
+}
+
+// EnvironmentFile is the name of the file beside a configuration that has variables for its units.
+const EnvironmentFile = "environment"
+
+// siteEnvironment returns the assignments that replace the EnvironmentFile of the template, which may have the access
+// key of the default site.
+func (s Systemd) siteEnvironment() []assignment {
+	if s.SiteDir == "" {
+		return nil
+	}
+	own := "-" + escaped(filepath.Join(s.SiteDir, EnvironmentFile))
+	return []assignment{{name: "EnvironmentFile"}, {name: "EnvironmentFile", value: own}}
 }
 
 // OfHost returns the service manager of this host.
@@ -118,7 +135,7 @@ func (s Systemd) writeDropIns(service Service) (written []string, err error) {
 		name, text string
 		isSecret   bool
 	}{
-		{ownDropIn, service.dropIn(), false},
+		{ownDropIn, service.dropIn(s.siteEnvironment()...), false},
 		{convertedDropIn, service.Earlier.dropIn, true}, // it may have an access key
 	} {
 		path := filepath.Join(dir, file.name)
@@ -162,8 +179,11 @@ func (s Systemd) existing(dirs []string) (all []string) {
 }
 
 // dropIn returns the settings in which a service differs from the template, "" if there are none.
-func (s Service) dropIn() string {
+func (s Service) dropIn(ofSite ...assignment) string {
 	var lines []string
+	for _, a := range ofSite {
+		lines = append(lines, a.name+"="+a.value)
+	}
 	if s.User != "zope" {
 		lines = append(lines, "User="+escaped(s.User))
 	}
