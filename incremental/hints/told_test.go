@@ -38,7 +38,8 @@ var storedFacts = map[string]record{
 	`"exclusive":"2026-03-01T12:00:00Z"`:     target(TargetFacts{ExclusiveProvenAt: noon.Truncate(time.Second)}),
 	`"another history":"two histories"`:      target(TargetFacts{OtherHistory: history.TwoHistories}),
 
-	`"shipped-from":"00002-0000000000/srv/Data.fs"`:   target(TargetFacts{SourceNoted: SourceNoted{2, "/srv/Data.fs"}}),
+	`"shipped-from":"00002-0000000000/srv/Data.fs"`: target(TargetFacts{
+		SourceNoted: SourceNoted{2, "/srv/Data.fs"}}),
 	`"epoch stored":"2:2026-03-01T12:00:00.0000005Z"`: target(TargetFacts{EpochStored: EpochStored{2, noon}}),
 	`"epoch stored":"2:0001-01-01T00:00:00Z"`:         target(TargetFacts{EpochStored: EpochStored{Epoch: 2}}),
 

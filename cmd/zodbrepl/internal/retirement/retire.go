@@ -15,14 +15,14 @@ import (
 // Outcome is what Retire has done, or would do.
 type Outcome struct {
 	retire.Result // its Remedy is not set
-	// Next is the next step: what to remove from the configuration, or after a refusal how to save the recovery points.
+	// Next is the next step: what to remove from the configuration, or how to avoid the loss that was refused.
 	Next fault.Step
 	// Refusal says why the retirement needs Options.Discard; nil: it does not, or has it.
 	Refusal error
 }
 
-// Retire takes the copy with the name out of service, unless that is refused or the run is a dry one. The database must
-// know the name.
+// Retire takes the copy with the name out of service, unless that is refused or the run is a dry one. The database
+// must know the name.
 func (d Database) Retire(ctx context.Context) (Outcome, error) {
 	p, err := d.plan(ctx)
 	if err != nil {
