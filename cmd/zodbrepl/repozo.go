@@ -145,8 +145,8 @@ func (r *repozo) makeBackup(ctx context.Context) error {
 
 	return round.RunRepozo(ctx, o, func(res incremental.BackupResult) {
 		if res.LeftOut != nil { // the real repozo exits with code 0, and scripts rely on that
-			r.log.Warn("blobs are left out; give the blob directory with --blobs, or --no-blobs if another tool backs "+
-				"them up", "err", res.LeftOut)
+			r.log.Warn("blobs are left out; give the blob directory with --blobs, or --no-blobs if another tool "+
+				"backs them up", "err", res.LeftOut)
 		}
 		if r.verbose {
 			printBackup(r.stderr, res)

@@ -74,7 +74,7 @@ func (g *Group) queueFill(m *Master) {
 func (g *Group) Fill(ctx context.Context) {
 	for _, m := range g.unfilled {
 		stop := m.replaceTimer(ctx)
-		m.audit.Fill(ctx)
+		m.fill(ctx)
 		stop()
 	}
 }

@@ -43,7 +43,7 @@ func (l *Live) keepFilling(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-l.wasAudited:
-			l.m.audit.Fill(ctx)
+			l.m.fill(ctx)
 		}
 	}
 }

@@ -105,7 +105,7 @@ func (m *Master) isServiceWithoutBackup() bool {
 	return !isLive && err == nil && !m.isStandby() && service.Runs(m.DB.Data)
 }
 
-// retryWhileLocked calls do. With waitsForLock it calls it again while another run holds a lock, until the
+// retryWhileLocked calls do. If this run waits for locks, it repeats the call while another run holds one, until the
 // timeout has passed.
 func (m *Master) retryWhileLocked(ctx context.Context, do func() error) (err error) {
 	if !m.waitsForLock {

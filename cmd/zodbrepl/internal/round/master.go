@@ -8,7 +8,6 @@ import (
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
-	"zodbrepl/cmd/zodbrepl/internal/olderchains"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental"
 	"zodbrepl/incremental/backend"
@@ -29,7 +28,7 @@ type Options struct {
 	Backup  incremental.BackupOptions
 	Patches bool  // a target takes patches unless its URL says otherwise
 	Name    *Name // for the recovery point; nil: none
-	// Timeout limits the wait for a lock or for a live backup. Only a run that no later one of cron makes up for waits.
+	// Timeout limits the wait for a lock or for a live backup. Only a run that cron does not repeat waits.
 	Timeout time.Duration
 	// IsInPlace: the backups are part of a recovery in place, which waits for locks, and removes its intent itself.
 	IsInPlace bool
@@ -79,13 +78,12 @@ type Master struct {
 
 	targets []string // DB.Targets, as package transport takes them
 	audit   *auditor.Runner
+	fill    func(context.Context) // sends the chains that the audit has found to be missing
 	timer   *timer
 
 	isLive       bool
-	isBesideLive bool                // a live backup runs in another process
-	waitsForLock bool                // see Options.Timeout
-	older        *olderchains.Sender // nil unless the command is ship --all
-	fillsNoGaps  bool
+	isBesideLive bool // a live backup runs in another process
+	waitsForLock bool // see Options.Timeout
 }
 
 // New returns the Master of a command that backs up. On a promoted node, it frees the locks that the former master has
@@ -133,6 +131,7 @@ func newMaster(o Options) (*Master, error) {
 	m.SetConsole(o.Console)
 	m.Connect.Log = cmp.Or(o.Connect.Log, m.Backup.Log)
 	m.audit = &auditor.Runner{DB: o.DB, Repo: repo, Targets: o.DB.Targets, To: m.Connect, Patches: o.Patches}
+	m.fill = m.audit.Fill
 	return m, nil
 }
 

@@ -15,29 +15,31 @@ import (
 	"zodbrepl/restore/node"
 )
 
-// newRepozo returns the Master of repozo. It knows no policy, so it can tell neither which chains a copy should have,
+// repozo is the Master of that command. It knows no policy, so it can tell neither which chains a copy should have,
 // nor whether blobs are meant to be hard links.
-func newRepozo(ctx context.Context, o Options) (*Master, error) {
+type repozo struct{ *Master }
+
+func newRepozo(ctx context.Context, o Options) (repozo, error) {
 	m, err := New(ctx, o)
 	if err != nil {
-		return nil, err
+		return repozo{}, err
 	}
-	m.fillsNoGaps = true
+	m.fill = func(context.Context) {}
 	m.audit.BlobLink = nil
 	if m.Backup.KillOld {
 		m.Backup.Veto = prune.VetoOfTargets(m.DB, o.Connect)
 	}
-	return m, nil
+	return repozo{m}, nil
 }
 
 // hasDonors reports whether this host has shipped the repository to a target, from which the audit can heal it.
-func (m *Master) hasDonors(ctx context.Context) bool {
+func (m repozo) hasDonors(ctx context.Context) bool {
 	targets, _ := m.DB.Copies(ctx, site.Remembered)
 	return len(targets) > 0
 }
 
 // auditBeforeKillOld takes the turn of the repository that is due, before a full backup removes the old chains.
-func (m *Master) auditBeforeKillOld(ctx context.Context) {
+func (m repozo) auditBeforeKillOld(ctx context.Context) {
 	if !m.hasDonors(ctx) {
 		return
 	}
@@ -46,10 +48,10 @@ func (m *Master) auditBeforeKillOld(ctx context.Context) {
 	}
 }
 
-// backUpAsRepozo makes an increment. If the newest chain is damaged and cannot be healed, it makes a full backup: a
-// line in a crontab cannot ask for one, so there would be no more backups. Healing comes first, because a full backup
-// in the place of a lost entry would diverge from the targets.
-func (m *Master) backUpAsRepozo(ctx context.Context) (incremental.BackupResult, error) {
+// backUpOrBeginAnew makes an increment. If the newest chain is damaged and cannot be healed, it makes a full
+// backup: a line in a crontab cannot ask for one, so there would be no more backups. Healing comes first, because a
+// full backup in the place of a lost entry would diverge from the targets.
+func (m repozo) backUpOrBeginAnew(ctx context.Context) (incremental.BackupResult, error) {
 	o := m.Backup
 	var damage error
 	if o.Deep && !o.Full { // without -Q, the real repozo reads the repository too
@@ -90,7 +92,7 @@ func (m *Master) backUpAsRepozo(ctx context.Context) (incremental.BackupResult, 
 }
 
 // healFromDonors is heal for a repository that only repozo may use, and that must then get no findings.
-func (m *Master) healFromDonors(ctx context.Context, err error) bool {
+func (m repozo) healFromDonors(ctx context.Context, err error) bool {
 	if !auditor.MayBeDamage(err) || !m.hasDonors(ctx) {
 		return false
 	}
@@ -108,13 +110,13 @@ func newFullHelps(err error) bool {
 }
 
 // isDamageInData reports whether err is about damage in Data.fs.
-func (m *Master) isDamageInData(err error) bool {
+func (m repozo) isDamageInData(err error) bool {
 	var corrupt *filestorage.CorruptError
 	return errors.As(err, &corrupt) && corrupt.File == m.DB.Data
 }
 
 // verifyNewestChain reads the stored increments of the newest chain. Those with an entry need no decompression.
-func (m *Master) verifyNewestChain(ctx context.Context) error {
+func (m repozo) verifyNewestChain(ctx context.Context) error {
 	c, err := catalog.Read(ctx, m.Repository, catalog.Options{Skim: true})
 	if err != nil || len(c.Chains) == 0 {
 		return err

@@ -99,7 +99,7 @@ func (m *Master) removeLapsedIntent(ctx context.Context) {
 		return
 	}
 	if err := rollback.RemoveIntent(ctx, m.DB.Data, m.Repository); err != nil {
-		m.log().Warn("cannot remove the record of an earlier recovery", "file", m.DB.Data+rollback.IntentExt, "err", err,
-			"next", "remove that file")
+		m.log().Warn("cannot remove the record of an earlier recovery", "file", m.DB.Data+rollback.IntentExt,
+			"err", err, "next", "remove that file")
 	}
 }

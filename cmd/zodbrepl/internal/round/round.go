@@ -11,8 +11,8 @@ import (
 	"zodbrepl/transport"
 )
 
-// RunBackup is the round of the command backup. It calls report before the upkeep, which may take hours. The result has
-// no Action if nothing was backed up.
+// RunBackup is the round of the command backup. It calls report before the upkeep, which may take hours. The result
+// has no Action if nothing was backed up.
 func RunBackup(ctx context.Context, o Options, report func(Result) error) (Result, error) {
 	m, err := New(ctx, o)
 	if err != nil {
@@ -53,7 +53,7 @@ func RunShip(ctx context.Context, o Options, s ShipOptions, report func([]transp
 	if results == nil {
 		return nil, err
 	}
-	if m.older != nil {
+	if s.All {
 		err = errors.Join(err, m.older.Send(ctx, results))
 	}
 	outcome := Outcome{Shipped: results, ShipErr: err}
@@ -73,7 +73,7 @@ func RunRepozo(ctx context.Context, o Options, report func(incremental.BackupRes
 	if m.Backup.KillOld { // that prune is a part of the backup
 		m.auditBeforeKillOld(ctx)
 	}
-	res, err := m.backUpAsRepozo(ctx)
+	res, err := m.backUpOrBeginAnew(ctx)
 	if err != nil {
 		return err
 	}
@@ -96,8 +96,8 @@ func (m *Master) heal(ctx context.Context, err error) bool {
 // job is a part of the upkeep. Each one finds out from this host's files whether it is due.
 type job struct {
 	run func(*upkeep, context.Context) error
-	// loop replaces run in a live backup, in a goroutine of its own. It is for a job that must not wait for the others,
-	// or that they must not wait for.
+	// loop replaces run in a live backup, in a goroutine of its own. It is for a job that must not wait for the
+	// others, or that they must not wait for.
 	loop func(*Live, context.Context)
 }
 
@@ -134,8 +134,8 @@ func (m *Master) Upkeep(ctx context.Context, after Outcome) error {
 	return failure
 }
 
-// Run is the round of the live backup, until ctx ends or this master has handed over. Package live makes the increments
-// and the shipments when they are due. The upkeep follows them in other goroutines, so they never wait for it.
+// Run is the round of the live backup, until ctx ends or this master has handed over. Package live makes the
+// increments and shipments when they are due. The upkeep follows in other goroutines, so they never wait for it.
 func (l *Live) Run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	upkeepCtx, stop := context.WithCancel(ctx)

@@ -80,6 +80,7 @@ type ShipOptions struct {
 type shipper struct {
 	*Master
 	options transport.ShipOptions
+	older   olderchains.Sender
 }
 
 func newShipper(ctx context.Context, o Options, s ShipOptions) (shipper, error) {
@@ -90,10 +91,10 @@ func newShipper(ctx context.Context, o Options, s ShipOptions) (shipper, error) 
 	m.audit.Retries = true
 	m.audit.BackedUp(ctx, nil)
 
-	older := &olderchains.Sender{DB: m.DB, Repository: m.Repository, Connect: m.Connect, Patches: m.Patches,
+	older := olderchains.Sender{DB: m.DB, Repository: m.Repository, Connect: m.Connect, Patches: m.Patches,
 		GivenUpToo: s.GivenUpToo, Progress: m.progress}
 	if s.All {
-		m.older = older
+		m.fill = func(ctx context.Context) { older.FillGaps(ctx, m.audit) }
 	}
 
 	shipment := m.shipment()
@@ -102,7 +103,7 @@ func newShipper(ctx context.Context, o Options, s ShipOptions) (shipper, error) 
 	shipment.Findings = true
 	shipment.Configured = slices.ContainsFunc(m.DB.Targets, m.isConfigured)
 	shipment.SkipsOlder = older.AreSkipped
-	return shipper{m, shipment}, nil
+	return shipper{m, shipment, older}, nil
 }
 
 // ship makes one shipment. The results are nil if none has begun.

@@ -20,7 +20,8 @@ type timer struct {
 }
 
 // replaceTimer makes the backups that the systemd timer would start, until stop is called. Cron's next run does not
-// wait for the upkeep of this one, but the timer starts none until this one has ended. stop waits for a running backup.
+// wait for the upkeep of this one, but the timer starts none until this one has ended. stop waits for a running
+// backup.
 func (m *Master) replaceTimer(ctx context.Context) (stop func()) {
 	if !m.IsStartedByTimer {
 		return func() {}

@@ -47,8 +47,8 @@ func (m *Master) newUpkeep(after Outcome) *upkeep {
 	return u
 }
 
-// auditCopies takes the turns of the audit that are due, also in a full copy that is about to be pruned. If another run
-// is taking the turn of a copy, that copy is pruned by a later upkeep.
+// auditCopies takes the turns of the audit that are due, also in a full copy that is about to be pruned. If another
+// run is taking the turn of a copy, that copy is pruned by a later upkeep.
 func (u *upkeep) auditCopies(ctx context.Context) error {
 	turn := u.audit.Turn(ctx, u.prunable...)
 	u.prunable = slices.DeleteFunc(u.prunable, turn.IsBusy)
@@ -58,14 +58,10 @@ func (u *upkeep) auditCopies(ctx context.Context) error {
 // fillGaps sends each copy the retained chains that the audit has found to be missing. That may take hours, so in a
 // Group it follows the backups of all databases.
 func (u *upkeep) fillGaps(ctx context.Context) error {
-	switch {
-	case u.fillsNoGaps:
-	case u.Group != nil:
+	if u.Group != nil {
 		u.Group.queueFill(u.Master)
-	case u.older != nil:
-		u.older.FillGaps(ctx, u.audit)
-	default:
-		u.audit.Fill(ctx)
+	} else {
+		u.fill(ctx)
 	}
 	return nil
 }
