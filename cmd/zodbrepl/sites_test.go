@@ -16,6 +16,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/fixtures"
+	"zodbrepl/internal/testing/testkit"
 	"zodbrepl/restore/browse/graph/graphtest"
 	"zodbrepl/transport/encrypted"
 )
@@ -333,4 +334,41 @@ func TestReferencesAreVerifiedWithinEachSite(t *testing.T) {
 	out := a.run(0, "verify")
 	require.Regexp(t, `other databases refer to missing objects.*club/Data.fs.*--storage club.main`, out)
 	require.NotRegexp(t, `missing objects.*first/Data.fs|none has its name|no other configured one`, out)
+}
+
+func TestSitesThatAPersonHasWrittenIntoOneFileDoNotGoBackTogether(t *testing.T) {
+	a := newAgency(t)
+	a.run(0, "init "+a.install("first", "Data.fs"))
+	a.install("shop", "Data.fs")
+	a.write("etc/zodbrepl.yaml", a.read("etc/zodbrepl.yaml")+"  shop: {data: "+site.Absolute("shop/Data.fs")+
+		", repository: "+site.Absolute("shop/target")+"}\n")
+	a.run(0, "backup")
+
+	require.Contains(t, a.run(2, "recover --in-place --at latest"), "shop is not in")
+	a.run(0, "recover --in-place --at latest --storage default")
+	if testkit.IsRoot(t) {
+		a.write("etc/zodbrepl.yaml", strings.Replace(a.read("etc/zodbrepl.yaml"), "# Written by", "#", 1))
+		require.NoError(t, os.Chown("shop/Data.fs", zope, zope))
+		require.Contains(t, a.run(2, "recover --in-place --at latest"), "main and shop have different owners")
+	}
+}
+
+func TestASiteIsRestoredAndGetsItsAlertsByItsName(t *testing.T) {
+	a := newAgencyOfThree(t)
+	pinged := newReceiver(t)
+	a.run(0, "init --storage club --ping "+pinged.URL)
+	require.Contains(t, a.read("etc/sites/club/zodbrepl.yaml"), pinged.URL)
+	require.NotContains(t, a.read("etc/sites/shop/zodbrepl.yaml")+a.read("etc/zodbrepl.yaml"), pinged.URL)
+
+	// Another host, which has a site already, knows the club by another name.
+	t.Setenv("ZODBREPL_CONFIG", site.Absolute("new/etc/zodbrepl.yaml"))
+	t.Setenv("ZODBREPL_NODE_NAME", "new")
+	a.add("other", "", "Data.fs")
+	require.NoError(t, os.MkdirAll("new/club", 0o700))
+	conf := writeZEOConf(t, "new", site.Absolute("new/club/Data.fs"), site.Absolute("new/club/Catalog.fs"))
+	t.Setenv(app.NowVariable, time.Now().Add(time.Minute).Format(time.RFC3339))
+	a.run(0, "init "+conf+" --storage society -r new/repo --target club/target --restore --old-master-off")
+	requireRestored(t, "club/Data.fs", "new/club/Data.fs")
+	requireRestored(t, "club/Catalog.fs", "new/club/Catalog.fs")
+	require.Equal(t, []string{"other", "society.2", "society.main"}, a.databasesOf("backup"))
 }

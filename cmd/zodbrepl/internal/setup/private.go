@@ -56,8 +56,11 @@ func (h *host) hideDefaultSite() error {
 		if r.owner.File == nil { // it is not known who must go on reading the file
 			return nil
 		}
-		hasOtherUser = hasOtherUser || slices.ContainsFunc(all, r.hasOtherUserThan)
-		durable.HideRecords(r.Data, node.StageExt)
+		isOfOtherUser := func(other resident) bool { return other.file != r.file && r.hasOtherUserThan(other) }
+		if slices.ContainsFunc(all, isOfOtherUser) {
+			hasOtherUser = true
+			durable.HideRecords(r.Data, node.StageExt)
+		}
 		readers = append(readers, r.owner)
 		if fi, err := os.Stat(r.Repository.Dir); err == nil { // the backups may run as another user than ZEO
 			readers = append(readers, app.OwnerOf(fi))
