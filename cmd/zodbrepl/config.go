@@ -95,17 +95,21 @@ func runConfig(ctx context.Context, o *configOptions, out *ui.Console) error {
 	var wrong error
 	for _, file := range files {
 		e, err := ui.Interruptible(ctx, func() (effective, error) { return o.readEffective(file) })
-		if err != nil {
-			return host.ExplainName(o.Storage, err)
+		if err == nil && what == "check" { // cluster managers ask for the settings also while a mount hangs
+			err = e.checkUsable()
 		}
-		if what == "check" { // cluster managers ask for the settings also while a mount hangs
-			if err := e.checkUsable(); err != nil {
-				return err
-			}
+		if err != nil {
+			wrong = cmp.Or(wrong, host.ExplainName(o.Storage, err))
+			continue
+		}
+		if what == "check" {
 			wrong = cmp.Or(wrong, doc.addOddities(ctx, e, len(files) > 1))
 		}
 		sites = append(sites, e)
 		doc.Settings = append(doc.Settings, e.shown()...)
+	}
+	if len(sites) == 0 || what == "check" && len(sites) < len(files) {
+		return wrong
 	}
 	doc.Config = sites[0].Path
 

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"os"
+	"fmt"
 	"os/exec"
 	"testing"
 
@@ -27,11 +27,11 @@ func TestRootPromotesAsTheOwnerWhereItMayNotRead(t *testing.T) {
 	a.grow("one", false)
 	success(t, "backup", "-f", master, "-r", second)
 	t.Setenv("ZODBREPL_TARGETS", second)
-	require.NoError(t, os.Chmod(repo, 0o700))
-	require.NoError(t, exec.Command("chmod", "-R", "a+rwX", a.path("two")).Run()) // root's own disk
+	require.NoError(t, exec.Command("chmod", "700", repo, second).Run())
+	require.NoError(t, exec.Command("chmod", "-R", "g+rwX", a.path("two")).Run()) // root's own disk, by the group
 
-	out, _ := exec.Command("setpriv", "--bounding-set="+caps, "--inh-caps="+caps, a.binary, "promote", "-f", data,
-		"--exec", "echo started by $(id -u); false").CombinedOutput()
+	out, _ := exec.Command("setpriv", "--bounding-set="+caps, "--inh-caps="+caps, "--groups", fmt.Sprint(zope),
+		a.binary, "promote", "-f", data, "--exec", "echo started by $(id -u); false").CombinedOutput()
 	require.Contains(t, string(out), "started by 0")
 	require.Contains(t, string(out), "2 increments applied just now")
 	restoretest.RequireExpired(t, restoretest.Read(t, master), restoretest.Read(t, data))

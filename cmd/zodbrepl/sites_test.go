@@ -132,6 +132,8 @@ func TestInitRefusesASiteThatSharesAPlaceOrHasNoValidName(t *testing.T) {
 		"club/zeo.conf -r club/repo --target shop/target --encrypt":           "overlaps",
 		"club/zeo.conf --storage ../club -r club/repo":                        "not a valid name",
 		"club/zeo.conf --storage club.org -r club/repo":                       "not a valid name",
+		"club/zeo.conf --storage club --key a.key --key b.key":                "more than once",
+		"--storage shp --start":                                               `no site "shp"`,
 		"club/zeo.conf --storage= -r club/repo":                               "not a valid name",
 		"--storage club --ping " + newReceiver(t).URL:                         `no site "club"`,
 	} {
@@ -219,6 +221,7 @@ func TestAMistakeInOneSiteHidesAndHindersNoOther(t *testing.T) {
 
 	require.Contains(t, a.run(2, "backup"), "sites/club/zodbrepl.yaml")
 	require.Contains(t, a.run(0, "backup --storage shop -v"), "nothing was committed")
+	require.Regexp(t, `(?s)shop +data.*sites/club/zodbrepl.yaml`, a.run(2, "config show"))
 	require.Regexp(t, `^main +OK.*\nclub +UNKNOWN.*\nshop +OK`, a.run(2, "status"))
 	require.Regexp(t, `^ZODBREPL UNKNOWN - club: .*\nmain: OK.*\nclub: UNKNOWN.*\nshop: OK`, a.run(3, "check"))
 	require.Contains(t, a.run(2, "prune"), "this host has 3")
@@ -371,4 +374,12 @@ func TestASiteIsRestoredAndGetsItsAlertsByItsName(t *testing.T) {
 	requireRestored(t, "club/Data.fs", "new/club/Data.fs")
 	requireRestored(t, "club/Catalog.fs", "new/club/Catalog.fs")
 	require.Equal(t, []string{"other", "society.2", "society.main"}, a.databasesOf("backup"))
+}
+
+func TestInitMakesTheDirectoriesOfSeveralDatabasesInAnEncryptedTarget(t *testing.T) {
+	a := newAgency(t)
+	a.add("club", "--encrypt", "Data.fs", "Catalog.fs")
+	a.run(0, "backup")
+	require.Regexp(t, `target/main, .*target/2$`, a.key("etc/sites/club/keys/writer.key").Purpose())
+	a.run(0, "drill -r club/target/2 --key etc/sites/club/keys/recovery.key")
 }

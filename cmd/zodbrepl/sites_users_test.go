@@ -1,6 +1,9 @@
 package main
 
 import (
+	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -92,7 +95,7 @@ func TestNoUserOfASiteCanReadOrStopAnother(t *testing.T) {
 		}
 		c.sh(name, 1, "test -w etc/zodbrepl.yaml -o -w etc/sites/shop -o -w etc/sites/shop/zodbrepl.yaml")
 	}
-	require.Contains(t, c.sh("club", 1, "zodbrepl status --storage shop"), "permission denied")
+	require.Contains(t, c.sh("club", 1, "zodbrepl status --storage shop"), "as the user of that site")
 	require.Regexp(t, `^main +\w+.*\nclub +\w+.*\nshop `, c.sh("", 0, "zodbrepl status"))
 }
 
@@ -126,4 +129,30 @@ func TestInitGivesNoSiteTheAccessKeyOfAnother(t *testing.T) {
 	c.sh("", 0, withoutKey+"zodbrepl backup")
 	c.sh("club", 0, withoutKey+"zodbrepl ship")
 	c.sh("club", 2, "cat etc/sites/shop/access-keys/* || exit 2")
+}
+
+func TestAnotherSitesUserGetsOnlyTheStatusCodesOfThePage(t *testing.T) {
+	c := newCustomers(t)
+	for _, name := range []string{"shop", "club"} {
+		c.sh("", 0, "zodbrepl init --storage "+name+" "+c.installFor(name, c.uids[name])+"; zodbrepl backup")
+	}
+	address := addressOf(t, start(t, "serve", "--http", ":0"))
+	url := "http://" + address
+	until(t, "the status", func() bool {
+		code, _ := httpGet(t, url+"/healthz")
+		return code == http.StatusOK
+	})
+
+	for path, want := range map[string]int{"/healthz?format=json": 200, "/role?storage=shop&format=json": 200,
+		"/metrics": 403, "/status": 403, "/": 403} {
+		_, ofRoot := httpGet(t, url+path)
+		require.Regexp(t, "shop|master", ofRoot, path)
+
+		conn := dialAs(t, c.uids["club"], address)
+		fmt.Fprintf(conn, "GET %s HTTP/1.0\r\n\r\n", path)
+		answer, err := io.ReadAll(conn)
+		require.NoError(t, err)
+		require.Regexp(t, fmt.Sprintf("^HTTP/1.0 %d ", want), string(answer), path)
+		require.NotRegexp(t, "shop|master", string(answer), path)
+	}
 }

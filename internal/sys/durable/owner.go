@@ -12,23 +12,26 @@ import (
 // Inherit gives f the rights of the file at like: its mode, its group, and from root its owner. So what is made from a
 // Data.fs can be read by nobody who cannot read the Data.fs, whoever runs the command with which umask. If there is no
 // such file, f belongs to the owner of the directory, and only he may read it.
-func Inherit(f *os.File, like string) error { return inherit(f, like, fs.ModePerm, false) }
+func Inherit(f *os.File, like string) error { return inherit(f, fs.ModePerm, rights{beside: like}) }
 
 // InheritForServer is Inherit for a file that the ZEO server opens for writing: Data.fs and its lock.
-func InheritForServer(f *os.File, data string) error { return inherit(f, data, fs.ModePerm, true) }
+func InheritForServer(f *os.File, data string) error {
+	return inherit(f, fs.ModePerm, rights{beside: data, forServer: true})
+}
 
-func inherit(f *os.File, like string, mask fs.FileMode, forServer bool) error {
-	mode := fs.FileMode(0o600)
-	fi, err := os.Stat(like)
+// inherit gives f the owner and the group of the file r.beside, and those of its rights that are in mask.
+func inherit(f *os.File, mask fs.FileMode, r rights) (err error) {
+	r.mode = 0o600
+	r.like, err = os.Stat(r.beside)
 	if err == nil {
-		mode |= fi.Mode() & mask
+		r.mode |= r.like.Mode() & mask
 	} else if errors.Is(err, fs.ErrNotExist) {
-		fi, err = os.Stat(filepath.Dir(like))
+		r.like, err = os.Stat(filepath.Dir(r.beside))
 	}
 	if err != nil {
 		return err
 	}
-	return rights{like: fi, mode: mode, beside: like, forServer: forServer}.give(f)
+	return r.give(f)
 }
 
 // SetRights gives f a mode, and the group and, from root, the owner of the file that like describes. Only root changes
@@ -46,6 +49,7 @@ type rights struct {
 	mode      fs.FileMode
 	beside    string // the Data.fs that the file belongs to; "": none
 	forServer bool
+	isTrial   bool // other rights follow if the owner cannot be given, so that is not reported
 }
 
 // give sets the group, then the mode, then the owner. So no other group has the rights for a moment, and root needs no
@@ -86,6 +90,9 @@ func (r rights) give(f *os.File) error {
 	}
 	// A user other than root often adds files to a repository of somebody else, or of a group that he is not in.
 	isUsual := user != 0 && (refused == nil || errors.Is(refused, fs.ErrPermission))
+	if r.isTrial && is.Uid != want.Uid {
+		return nil
+	}
 	if (r.forServer || fi.IsDir() || !isUsual) && r.locksOut(&is, mode, fi.IsDir()) {
 		r.report(f, refused)
 	}

@@ -28,7 +28,7 @@ func WriteRecord(path, data string, content []byte) error {
 // InheritForRecord is Inherit without the rights of other users. Those stay if the file cannot get the owner of
 // Data.fs, who may then need them.
 func InheritForRecord(f *os.File, data string) error {
-	if err := inherit(f, data, 0o770, false); err != nil || isOwnedLike(f, data) {
+	if err := inherit(f, 0o770, rights{beside: data, isTrial: true}); err != nil || isOwnedLike(f, data) {
 		return err
 	}
 	return Inherit(f, data)

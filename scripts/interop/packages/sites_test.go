@@ -52,7 +52,9 @@ func hostThreeSites(t *testing.T, made string) {
 	a.sh(bms1, addFirst)
 	a.refusesAPolkitRuleForAllServices(bms1, addClub)
 	a.follow(a.steps("Add a site")...)
-	a.sh(bms1, addClub)
+	a.sh(bms1, "install -d -m 700 -o nobody /var/backups/zodb-club /var/backups/zodb-club/log")
+	require.Contains(t, a.sh(bms1, "! "+addClub+" 2>&1"), "has files of the user nobody")
+	a.sh(bms1, "rm -r /var/backups/zodb-club; "+addClub)
 	a.sh(bms2, addClub+" --standby; "+addFirst+" --standby")
 	a.requireRoles(bms1, "master", "master", "master")
 	a.requireSeparated(bms1)
@@ -147,7 +149,7 @@ func (a agency) servesAll(m *machine.Machine) {
 	a.sh(m, "systemctl daemon-reload; systemctl start zodbrepl-serve")
 	a.until(m, "curl -fs 127.0.0.1:8230/healthz")
 	require.Regexp(a.t, `(?s)#site-main.*#site-club.*#site-shop`, a.sh(m, "curl -fs 127.0.0.1:8230/"))
-	for _, path := range []string{"/", "/status", "/metrics"} {
-		require.NotContains(a.t, a.sh(m, "runuser -u club -- curl -s 127.0.0.1:8230"+path), "shop")
+	for _, path := range []string{"/", "/status", "/metrics", "/healthz?format=json"} {
+		require.NotContains(a.t, a.sh(m, "runuser -u club -- curl -s '127.0.0.1:8230"+path+"'"), "shop")
 	}
 }

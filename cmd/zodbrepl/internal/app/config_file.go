@@ -78,6 +78,9 @@ func (c *ConfigFile) refresh() error {
 	if err == nil {
 		err = c.checkNames(file)
 	}
+	if isOfAnotherUser(err) && (c.Site != "" || NewHost(c.Path).HasNamedSites()) {
+		err = fault.New(nil, "").Because(err).Remedy("run the command as root, or as the user of that site")
+	}
 	if err != nil {
 		return err
 	}

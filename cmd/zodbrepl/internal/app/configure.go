@@ -80,6 +80,8 @@ func (v *Values) selectInSite(file *ConfigFile) (several []Selected, err error) 
 		return selectedIn(file, selected), v.setFrom(file, selected[0], "parallel", "node-name", "time-zone")
 	case is.Has(Recovers):
 		return nil, ambiguous(file.Path, selected, "\nto recover all of them, create a directory, and give it with -o")
+	case is.Has(ChangesRole):
+		return nil, ambiguous(file.Path, selected, "; then repeat the command for each of the others")
 	}
 	return nil, ambiguous(file.Path, selected, "")
 }

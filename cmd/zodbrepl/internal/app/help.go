@@ -55,6 +55,7 @@ func programHelp() string {
 	return "zodbrepl - backup and replication for ZODB\n\nCOMMANDS:\n" + commandList(usualCommands) + "\n" +
 		strings.Join(ui.Wrap("Other commands: "+strings.Join(others, ", "), helpWidth), "\n") + `
 
+With several sites or databases on a host, --storage NAME selects one.
 zodbrepl COMMAND -h shows an example, and --help the options and exit codes.
 zodbrepl help commands lists all commands, zodbrepl help options shared options.
 `

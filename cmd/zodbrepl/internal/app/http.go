@@ -45,9 +45,9 @@ func (o *HTTPOptions) ServeHTTP(ctx context.Context, command string, h http.Hand
 		return func() {}, nil
 	}
 	w := web.Options{Names: o.HTTPNames, Users: o.HTTPUsers, Cert: o.TLSCert, Key: o.TLSKey,
-		Open: []string{"/healthz", "/role"}, Public: []string{"/healthz", "/role"}, Log: log}
+		Open: []string{"/healthz", "/role"}, Log: log}
 	if !slices.ContainsFunc(sources, func(s gate.Source) bool { return s.HasNeighbours }) {
-		w.Public = append(w.Public, "/metrics")
+		w.Public = []string{"/healthz", "/role", "/metrics"}
 	}
 	if w.Admit, err = o.Public.admission("http", sources); err != nil {
 		return nil, err

@@ -2,7 +2,6 @@ package app
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -18,9 +17,16 @@ type completer interface {
 }
 
 // HasStorage reports whether --storage is among the words. The given options also have it from ZODBREPL_STORAGE.
-func (l CommandLine) HasStorage() bool {
-	return slices.ContainsFunc(phrasesOf(l.words[2:], l.Command.AcceptedFlags()),
-		func(p phrase) bool { return p.name == "storage" })
+func (l CommandLine) HasStorage() bool { return l.Count("storage") > 0 }
+
+// Count returns how often an option is among the words.
+func (l CommandLine) Count(option string) (n int) {
+	for _, p := range phrasesOf(l.words[2:], l.Command.AcceptedFlags()) {
+		if p.name == option {
+			n++
+		}
+	}
+	return n
 }
 
 // databaseOptions say where a database is, and how to reach its copies.

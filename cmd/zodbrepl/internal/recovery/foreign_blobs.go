@@ -35,8 +35,8 @@ func (o Options) refuseForeignBlobs(dir string) error {
 			break
 		}
 		if len(databases) > 0 && len(owners) > 0 {
-			return fault.New(fault.Usage, "%s is the blob directory of the configured database %s, and this "+
-				"recovery is for the database %s", dir, owners[0], databases[0]).
+			return fault.New(fault.Usage, "%s is the blob directory of the database %s, and this recovery is "+
+				"for the database %s", dir, owners[0], databases[0]).
 				Remedy("give the blob directory of the database %s, or a new directory, with --blobs", databases[0])
 		}
 	}

@@ -15,15 +15,19 @@ var levelColours = map[triage.Level]ui.Colour{triage.OK: ui.Green, triage.Warnin
 
 // OverviewRows have one line for each database of several sites. isJudged: enough was read to show their levels.
 func OverviewRows(all []nodecheck.Result, isJudged bool) (rows []ui.Row) {
+	width := 0
 	for _, r := range all {
-		row := ui.Row{Label: r.Label, Colour: levelColours[r.Level]}
+		width = max(width, len(r.Label))
+	}
+	for _, r := range all {
+		row := ui.Row{Label: fmt.Sprintf("%-*s", width, r.Label), Colour: levelColours[r.Level]}
 		switch {
 		case r.Status == nil:
 			row.Text = fmt.Sprintf("%-8s  %s", r.Level, r.Summary)
 		case isJudged:
-			row.Text = fmt.Sprintf("%-8s  %s", r.Level, roleText(*r.Status))
+			row.Text = fmt.Sprintf("%-8s  %s", r.Level, nodeRoleText(*r.Status))
 		default:
-			row = ui.Row{Label: r.Label, Text: roleText(*r.Status)}
+			row = ui.Row{Label: row.Label, Text: nodeRoleText(*r.Status)}
 		}
 		rows = append(rows, row)
 	}
@@ -62,6 +66,7 @@ func FindingRows(all []nodecheck.Result) (rows []ui.Row) {
 // caveatRows returns a note for each database whose problems may go unnoticed, with the step that ends this. If all
 // databases have the same note, it is shown once, without their names.
 func caveatRows(all []nodecheck.Result) (rows []ui.Row) {
+	all = slices.DeleteFunc(slices.Clone(all), func(r nodecheck.Result) bool { return r.Err != nil })
 	isShared := !slices.ContainsFunc(all, func(r nodecheck.Result) bool { return r.Caveat.Text != all[0].Caveat.Text })
 	add := func(label, text string) {
 		if row := (ui.Row{Label: label, Text: text}); !slices.Contains(rows, row) {

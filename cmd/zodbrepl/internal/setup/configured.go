@@ -105,10 +105,6 @@ func hasStoragesOf(file config.File, found []siteConfig) bool {
 // loadDatabases takes the databases from the configuration.
 func (h *host) loadDatabases(ctx context.Context) error {
 	file, err := app.ReadConfig(h.Config)
-	if errors.Is(err, fs.ErrNotExist) && h.file.Site != "" {
-		return fault.New(fault.Usage, "init: this host has no site %q", h.file.Site).
-			Remedy("correct the name, or first add the site, with its zeo.conf, --target and --start")
-	}
 	if err != nil {
 		return err
 	}

@@ -43,6 +43,7 @@ func (k *keyring) planNewKeys() error {
 			return fault.New(fault.Usage, "init: %s names the key %s, which is missing", k.Config, named).
 				Remedy("first give your copy of recovery.key, without --target: %s", k.initCommand("--key", "COPY"))
 		case kept == nil:
+			k.warnOfOtherSitesKey()
 			k.opening = k.typed
 			k.areNew = k.typed == nil
 			return nil
@@ -66,11 +67,24 @@ func (k *keyring) planNewKeys() error {
 	}
 }
 
+// warnOfOtherSitesKey says so if --key is that of a site with another user. The person has asked for that.
+func (k *keyring) warnOfOtherSitesKey() {
+	own := k.residentOf(k.Databases[0])
+	for _, other := range k.neighbours {
+		if own.hasOtherUserThan(other) && k.isTypedKey(other.Key) {
+			k.warn("the site %s has the same key, so one recovery.key decrypts the backups of both", other.file.Name())
+			return
+		}
+	}
+}
+
 // purpose returns the site and the targets for which new keys are made.
 func (k *keyring) purpose() string {
 	var targets []string
-	for _, typed := range k.targets {
-		targets = append(targets, site.Parse(typed).Name)
+	for _, db := range k.Databases {
+		for _, target := range db.targets {
+			targets = append(targets, target.Name)
+		}
 	}
 	name := k.siteName
 	if name == "" {

@@ -84,7 +84,7 @@ func (o *options) Flags() []cli.Flag {
 	return []cli.Flag{
 		app.TextFlag(&o.Repository, "repository r", defaultRepository,
 			"the `DIR` of the repository, which is created; for a named site, -NAME is appended to the default"),
-		app.TextFlag(&o.Storage, "storage", "", "add or change the site `NAME`, one of several on this host"),
+		app.TextFlag(&o.Storage, "storage", "", "add or change the site `NAME` on this host"),
 		app.ListFlag(&o.targets, "target", "copy the backups to `TARGET`: an existing directory, or "+
 			transport.RemoteForms()),
 		app.TextFlag(&o.output, "output o", "", "write the configuration to `FILE`; by default $ZODBREPL_CONFIG, or "+
@@ -99,6 +99,16 @@ func (o *options) Flags() []cli.Flag {
 		app.TextFlag(&o.ping, "ping", "", "report to the dead man's switch at `URL`"),
 		o.KeyFlag(), o.JSONFlag(),
 	}
+}
+
+// Complete refuses a second --key, which would replace the first.
+func (o *options) Complete(line app.CommandLine) error {
+	if line.Count("key") > 1 {
+		return fault.New(fault.Usage, "init: --key is given more than once").
+			Remedy("give each further target its key in its URL, with ?key=FILE; the user of the site must be able " +
+				"to read that file")
+	}
+	return nil
 }
 
 // Result is the result of init.
@@ -269,5 +279,8 @@ func (s *setup) planDatabases(ctx context.Context) error {
 	if err := s.refuseOtherSite(); err != nil {
 		return err
 	}
-	return s.choosePlaces(ctx)
+	if err := s.choosePlaces(ctx); err != nil {
+		return err
+	}
+	return s.refuseLeftRepository()
 }

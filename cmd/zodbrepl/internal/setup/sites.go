@@ -71,6 +71,10 @@ func (h *host) fileWithName(name string) (*app.ConfigFile, error) {
 	if h.output != "" && len(databases) == 0 {
 		return file, nil
 	}
+	if len(h.Arguments) == 0 && len(h.targets) == 0 && (len(databases) > 0 || h.sites.HasNamedSites()) {
+		return nil, fault.New(fault.Usage, "init: this host has no site %q", name).
+			Remedy("zodbrepl status lists the sites\nto add one, also give its zeo.conf")
+	}
 	return h.sites.Named(name), nil
 }
 
@@ -101,6 +105,21 @@ func (h *host) defaultRepository() string {
 		return defaultRepository
 	}
 	return defaultRepository + "-" + h.siteName
+}
+
+// refuseLeftRepository refuses the default repository of a new named site if another user has backups in it, as after
+// the removal of a site with that name.
+func (h *host) refuseLeftRepository() error {
+	dir := h.defaultRepository()
+	fi, err := os.Stat(dir)
+	if err != nil || h.siteName == "" || h.Repository != dir || h.hasConfiguration() {
+		return nil
+	}
+	if owner := h.Databases[0].owner; app.UIDOf(fi) == app.UIDOf(owner.File) || isUnused(dir, owner) {
+		return nil
+	}
+	return fault.New(fault.Usage, "init: %s has files of the user %s", dir, app.OwnerOf(fi).Name).
+		Remedy("if they are the backups of a former site, give another name, or move that directory away")
 }
 
 // nameDatabases gives the databases of a named site their names, which are unique on the host.

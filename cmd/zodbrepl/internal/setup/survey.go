@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
@@ -47,6 +50,9 @@ func (s *surveyor) survey(ctx context.Context, db *initDatabase, target site.Add
 	if found, ok := s.surveys[target.Name]; ok {
 		return found
 	}
+	if s.willCreate(target) {
+		return survey{}
+	}
 	task := worker.SurveyTask{Target: s.reach(db, target)}
 	var found survey
 	found.Contents, found.err = worker.Survey(ctx, db.account(), task)
@@ -58,6 +64,15 @@ func (s *surveyor) survey(ctx context.Context, db *initDatabase, target site.Add
 	}
 	s.surveys[target.Name] = found
 	return found
+}
+
+// willCreate reports whether a target is a missing directory that init makes, for one of several databases.
+func (s *surveyor) willCreate(target site.Address) bool {
+	if s.isConfigured || len(s.Databases) == 1 || target.Dir == "" {
+		return false
+	}
+	_, err := os.Lstat(target.Dir)
+	return errors.Is(err, fs.ErrNotExist) && app.IsDirectory(filepath.Dir(target.Dir))
 }
 
 // reach returns how a child process opens a target.

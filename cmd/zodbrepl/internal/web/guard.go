@@ -63,6 +63,10 @@ func (g *guard) serveIfAdmitted(w http.ResponseWriter, q *http.Request) {
 		if conn := g.clients.of(q); conn != nil {
 			err = g.admit(q.Context(), conn)
 		}
+		if err != nil && slices.Contains(g.open, q.URL.Path) {
+			g.Handler.ServeHTTP(&statusOnly{ResponseWriter: w}, q)
+			return
+		}
 		if err != nil {
 			refuse(w, http.StatusForbidden, fmt.Sprintf("this client is refused: %s\n"+
 				"next: let users log in with the setting http-users; to let anyone read, set public: http", err))

@@ -35,7 +35,8 @@ type Options struct {
 	Users string
 	// Open are paths that answer under any name and without the password: with the status alone, for load balancers.
 	Open []string
-	// Admit returns why a client gets only the paths in Public, if there are no Users. nil admits all.
+	// Admit returns why a client gets only the paths in Public and the status of those in Open, if there are no
+	// Users. nil admits all.
 	Admit  func(context.Context, net.Conn) error
 	Public []string
 	Log    *slog.Logger
