@@ -63,10 +63,11 @@ An s3:// target takes its credentials as the AWS CLI does: from the
 environment, ~/.aws or a role. With --key, every target is encrypted.`,
 		Example: "zodbrepl ship -r /var/backups/zodb \\\n" +
 			"   --target sftp://zodbship@bms2/increments --target /mnt/vault/zodb",
-		Codes:     []int{3, 4, 5, 6, 75},
-		Usual:     "repository target all limit-rate storage",
-		Use:       site.Ships,
-		Is:        app.NeedsTarget | app.ForEach | app.SpansSites | app.Hooked | app.Notifies | app.Pings | app.Overlaps,
+		Codes: []int{3, 4, 5, 6, 75},
+		Usual: "repository target all limit-rate storage",
+		Use:   site.Ships,
+		Is: app.NeedsTarget | app.ForEach | app.SpansSites | app.Hooked | app.Notifies | app.Pings |
+			app.Overlaps,
 		Unchanged: "the repository and every increment already on a target are unchanged",
 		Settings:  "repository targets:target patches prune-targets" + app.PlaceSettings,
 		Unused: []app.Unused{{Options: "all anew prune-targets",

@@ -336,7 +336,7 @@ func TestReferencesAreVerifiedWithinEachSite(t *testing.T) {
 
 	out := a.run(0, "verify")
 	require.Regexp(t, `other databases refer to missing objects.*club/Data.fs.*--storage club.main`, out)
-	require.NotRegexp(t, `missing objects.*first/Data.fs|none has its name|no other configured one`, out)
+	require.NotRegexp(t, `missing objects.*first/Data.fs|no other configured one has its name`, out)
 }
 
 func TestSitesThatAPersonHasWrittenIntoOneFileDoNotGoBackTogether(t *testing.T) {

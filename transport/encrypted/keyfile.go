@@ -46,7 +46,8 @@ const purposeMark = "# Made for "
 
 // PurposeOf returns the words with which a key file says which site and targets it was made for.
 func PurposeOf(site string, targets []string) string {
-	return strings.TrimSpace(fmt.Sprintf("%.2000s", plain.Line("the site "+site+", target "+strings.Join(targets, ", "))))
+	purpose := plain.Line("the site " + site + ", target " + strings.Join(targets, ", "))
+	return strings.TrimSpace(fmt.Sprintf("%.2000s", purpose)) // a key file must stay under MaxKey
 }
 
 // Purpose returns what the key file says that it was made for, or "". That is only a comment, which anyone can change.
@@ -183,8 +184,8 @@ func withoutJoinedComments(text string) string {
 	if strings.Contains(strings.TrimSpace(text), "\n") {
 		return text
 	}
-	// Both kinds have 58 characters after their prefix, so they need no separator. A recipient must be complete, as its
-	// prefix may also be in a comment: storage1.
+	// Both kinds have 58 characters after their prefix, so they need no separator. A recipient must be complete, as
+	// its prefix may also be in a comment: storage1.
 	pattern := `(?i)` + identityPrefix + `[0-9a-z]{1,58}|` + recipientPrefix + `[0-9a-z]{58}`
 	keys := regexp.MustCompile(pattern).FindAllString(text, -1)
 	if len(keys) < 2 && !strings.Contains(text, "#") {

@@ -102,8 +102,8 @@ func WritePublic(path string, content []byte) error {
 	})
 }
 
-// WriteQuietly is WriteRecord for content that is no secret. If the file cannot get the owner and the group, every user
-// may read it, and [OnForeign] reports nothing.
+// WriteQuietly is WriteRecord for content that is no secret. If the file cannot get the owner and the group, every
+// user may read it, and [OnForeign] reports nothing.
 func WriteQuietly(path, like string, content []byte) error {
 	fi, err := os.Stat(like)
 	if err != nil {

@@ -66,10 +66,14 @@ func hostThreeSites(t *testing.T, made string) {
 	a.requireRoles(bms1, "master", "standby", "master")
 	a.requireRoles(bms2, "standby", "master", "standby")
 
-	for c, hosts := range map[customer][2]*machine.Machine{first: {bms1, bms2}, shop: {bms2, bms1}, club: {bms1, bms2}} {
-		a.commitTo(hosts[0], c, "after the failover")
-		sum := a.sh(hosts[0], "cd "+c.dir+"; sha256sum Data.fs")
-		a.until(hosts[1], fmt.Sprintf("cd %s; echo '%s' | sha256sum -c", c.dir, sum))
+	for _, c := range customers {
+		master, standby := bms1, bms2
+		if c == shop {
+			master, standby = bms2, bms1
+		}
+		a.commitTo(master, c, "after the failover")
+		sum := a.sh(master, "cd "+c.dir+"; sha256sum Data.fs")
+		a.until(standby, fmt.Sprintf("cd %s; echo '%s' | sha256sum -c", c.dir, sum))
 	}
 	a.sh(bms2, "grep -rqx 'before the failover' /srv/shop/blobs")
 	a.requireSeparated(bms2)
@@ -87,10 +91,10 @@ func (a agency) installCustomers(m *machine.Machine) {
 		if c != first {
 			a.sh(m, fmt.Sprintf("useradd --uid %d --user-group --create-home %s", c.uid, c.user))
 		}
-		a.sh(m, fmt.Sprintf("chown %[1]s: %[2]s; chmod 755 /mnt/zodb; install -d -m 750 -o %[1]s -g %[1]s /mnt/zodb/%[3]s",
+		a.sh(m, fmt.Sprintf("chown %[1]s: %[2]s; install -d -m 750 -o %[1]s -g %[1]s /mnt/zodb/%[3]s",
 			c.user, c.dir, c.name))
 	}
-	a.sh(m, "systemctl daemon-reload")
+	a.sh(m, "chmod 755 /mnt/zodb; systemctl daemon-reload")
 }
 
 func (a agency) commitTo(m *machine.Machine, c customer, text string) {

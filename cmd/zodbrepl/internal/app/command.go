@@ -150,7 +150,7 @@ type Common struct {
 	advisedName    string        // the node name, if a suggested command would not find it in the environment
 	unconfigured   string        // see noDatabase; "": the run has not looked for a database in such a file
 	unset          error         // about the setting without which the only database of the file was not selected
-	Unreadable     error         // why the configuration of the site cannot be read; only a report on all sites gets such a job
+	Unreadable     error         // in a report on all sites: why the configuration of this one cannot be read
 	UnknownTargets error         // why it is not known whether the configuration has targets for the given paths
 	HasOneAttempt  bool          // the run would not fail at a damaged file, or could not take its output back
 }

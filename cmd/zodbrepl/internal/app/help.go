@@ -52,7 +52,7 @@ func programHelp() string {
 	}
 	slices.Sort(others)
 
-	return "zodbrepl - backup and replication for ZODB\n\nCOMMANDS:\n" + commandList(usualCommands) + "\n" +
+	return "zodbrepl - backup and replication for ZODB\nCOMMANDS:\n" + commandList(usualCommands) + "\n" +
 		strings.Join(ui.Wrap("Other commands: "+strings.Join(others, ", "), helpWidth), "\n") + `
 
 With several sites or databases on a host, --storage NAME selects one.

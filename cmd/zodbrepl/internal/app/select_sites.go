@@ -37,11 +37,11 @@ func ambiguousAmong(command string, selected []Selected) error {
 	return ambiguous(files[0].Path, storages, "")
 }
 
-// forOneSite are the options that are a decision about one site: what to give up, where to send it, or who may read it.
+// forOneSite are the options that decide about one site: what to give up, where to send it, or who may read it.
 const forOneSite = "replaced adopt anew prune prune-targets target key zeo"
 
-// selectSites is Configure for a command without a name on a host with several sites. A site whose configuration cannot
-// be read hinders no other one.
+// selectSites is Configure for a command without a name on a host with several sites. A site whose configuration
+// cannot be read hinders no other one.
 func (v *Values) selectSites(files []*ConfigFile) (selected []Selected, err error) {
 	if what := v.needsOneSite(); what != "" {
 		return nil, SeveralSites(what, files)

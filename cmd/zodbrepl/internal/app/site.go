@@ -64,7 +64,8 @@ func (r *Request) adviseNodeName() {
 	_, inherited := Setting{Name: "node-name"}.InEnvironment()
 	for _, j := range r.Jobs {
 		o := j.Options.Shared()
-		if nodename.Check(o.NodeName) == nil && !slices.Contains(inherited, o.NodeName) { // the job reports a wrong one
+		isValid := nodename.Check(o.NodeName) == nil // else the job reports it
+		if isValid && !slices.Contains(inherited, o.NodeName) {
 			o.advisedName = o.NodeName
 		}
 	}

@@ -27,8 +27,8 @@ func (k *keyring) isKeyDirectory(key string) bool {
 	return dir == k.directory(1) || strings.HasPrefix(dir, k.directory(1)+"-")
 }
 
-// planNewKeys chooses the directory and the key for a target that the configuration does not have yet. Without --key it
-// takes no existing key, except the one that an interrupted run has made for the same target.
+// planNewKeys chooses the directory and the key for a target that the configuration does not have yet. Without --key
+// it takes no existing key, except the one that an interrupted run has made for the same target.
 func (k *keyring) planNewKeys() error {
 	for n := 1; ; n++ {
 		k.dir = k.directory(n)

@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"bytes"
 	"context"
 	"io/fs"
 	"os"
@@ -190,7 +189,7 @@ func (h *host) refuseSharedAccessKey(db *initDatabase, id string) error {
 		stored, _ := filepath.Glob(filepath.Join(dir, "access-keys", "*")) // a path that is no pattern has no match
 		for _, path := range append(stored, filepath.Join(dir, units.EnvironmentFile)) {
 			text, _ := durable.ReadFile(path, maxConfigBytes) // most sites have no environment
-			if slices.ContainsFunc(bytes.FieldsFunc(text, isSeparator), func(w []byte) bool { return string(w) == id }) {
+			if slices.Contains(strings.FieldsFunc(string(text), isSeparator), id) {
 				return fault.New(fault.Refused, "init: the site %s has this access key, so each site's user could "+
 					"delete the other's backups", other.file.Name()).
 					Remedy("give an access key that may use only the bucket or the prefix of this site")
