@@ -8,6 +8,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/backend/dirlimit"
 	"zodbrepl/incremental/history"
+	"zodbrepl/incremental/journal"
 	"zodbrepl/internal/streams"
 )
 
@@ -26,11 +27,47 @@ func FindTransaction(ctx context.Context, src backend.Source, tid filestorage.TI
 	return findTransaction(ctx, src, history.Name{}, tid)
 }
 
-// HasTransactionAfter reports whether an increment after an entry has a transaction, or the journal has.
-func HasTransactionAfter(ctx context.Context, src backend.Source, entry history.Name,
+// HasTransactionAfter reports whether an increment after an entry has a transaction, or a journal has.
+func HasTransactionAfter(ctx context.Context, src backend.Source, entry *history.Entry,
 	tid filestorage.TID) (bool, error) {
-	_, ok, err := findTransaction(ctx, src, entry, tid)
+	// The journals come first: a journal may be removed as soon as an increment with its commits has arrived.
+	if has, err := wasJournaledAfter(ctx, src, entry, tid); has || err != nil {
+		return has, err
+	}
+	_, ok, err := findTransaction(ctx, src, entry.Name, tid)
 	return ok, err
+}
+
+// wasJournaledAfter reports whether a frame in any journal of an entry's epoch ends with a transaction that is later
+// than the increment before that entry. A live backup begins no journal after the entries of another backup that it
+// notices late, so the journal may be several entries before or after the newest one that has arrived.
+func wasJournaledAfter(ctx context.Context, src backend.Source, entry *history.Entry,
+	tid filestorage.TID) (bool, error) {
+	if entry.Previous == nil {
+		return false, nil
+	}
+	before, ok, err := ReadLog(src).NewestIncrement(ctx, *entry.Previous)
+	if err != nil || !ok || before.Data.LastTID >= tid { // a journal from before a rollback shows nothing
+		return false, unlessLogProblem(err)
+	}
+
+	all, err := Journals(ctx, src)
+	if err != nil {
+		return false, err
+	}
+	for _, of := range slices.Backward(all) {
+		if of.Epoch != entry.Epoch {
+			continue
+		}
+		j, err := readFrames(ctx, src, of)
+		if err != nil {
+			return false, err
+		}
+		if slices.ContainsFunc(j.frames, func(f journal.Frame) bool { return f.Last == tid }) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 func findTransaction(ctx context.Context, src backend.Source, after history.Name,

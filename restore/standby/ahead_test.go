@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/restoretest"
@@ -93,5 +94,66 @@ func TestNoCommitIsCarriedOverFromAnAlteredFile(t *testing.T) {
 	p.Ship()
 	_, err := p.Watch()
 	require.NoError(t, err)
+	restoretest.RequireSame(t, want, p.StandbyBytes())
+}
+
+// A backup beside a live backup adds two entries, a delta and the full backup. The live backup begins no journal after
+// either, if it notices them late.
+func TestCommitsInAJournalFromBeforeAFullBackupAndItsDeltaStay(t *testing.T) {
+	for _, holder := range []string{"the same journal", "the journal after a later delta"} {
+		t.Run(holder, func(t *testing.T) {
+			p := restoretest.Following(t)
+			j := p.Journal()
+			j.Commit(1)
+			p.Backup()
+			full := p.Backup(restoretest.AsFull)
+			shipped := backend.Dir(t.TempDir())
+			require.NoError(t, os.CopyFS(string(shipped), os.DirFS(string(p.Repo))))
+			j.Commit(2)
+			if holder != "the same journal" {
+				p.Backup()
+				p.Grow(2)
+				j.Lead()
+			}
+			_, err := p.Watch()
+			require.NoError(t, err)
+			want := p.StandbyBytes()
+
+			own := p.Repo
+			p.Repo = shipped
+			p.Ship()
+			p.Repo = own
+			_, err = p.Watch()
+			if holder == "the same journal" {
+				require.NoError(t, err)
+			} else { // only a watch of one poll reports the delta that is on its way
+				require.ErrorContains(t, err, "which is missing")
+				require.NotErrorIs(t, err, fault.Diverged)
+			}
+			require.Equal(t, full.Entry, p.State().Applied.Entry)
+			restoretest.RequireSame(t, want, p.StandbyBytes())
+
+			p.Step(1)
+			_, err = p.Watch()
+			require.NoError(t, err)
+			p.RequireCurrent()
+		})
+	}
+}
+
+func TestAJournalFromBeforeAnUnrecordedRollbackHidesNoDivergence(t *testing.T) {
+	p := restoretest.Following(t)
+	earlier := p.StandbyBytes()
+	p.Journal().Commit(2)
+	p.Step(0)
+	_, err := p.Watch()
+	require.NoError(t, err)
+	want := p.StandbyBytes()
+
+	restoretest.PutBack(p, earlier)
+	restoretest.BackupUnrecorded(p)
+	p.Ship()
+	_, err = p.Watch()
+	require.ErrorIs(t, err, fault.Diverged)
 	restoretest.RequireSame(t, want, p.StandbyBytes())
 }

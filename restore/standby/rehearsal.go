@@ -66,7 +66,7 @@ func (s rehearsal) full(ctx context.Context, full repository.Increment) (err err
 
 	isAhead, isRollback := false, s.state.meetsRollback(full)
 	if !hasEnd && !isRollback && at.Position > seg.Position {
-		if isAhead, err = repository.HasTransactionAfter(ctx, s.src, full.Entry.Name, at.LastTID); err != nil {
+		if isAhead, err = repository.HasTransactionAfter(ctx, s.src, full.Entry.Entry, at.LastTID); err != nil {
 			return unreadable(ctx, err)
 		}
 	}

@@ -159,7 +159,7 @@ func (s *follower) isAheadOf(ctx context.Context, full segment) (bool, error) {
 	if holds, err := full.Holds(s.local.file); !holds || err != nil {
 		return false, err
 	}
-	has, err := repository.HasTransactionAfter(ctx, s.src, full.Entry.Name, at.LastTID)
+	has, err := repository.HasTransactionAfter(ctx, s.src, full.inc.Entry.Entry, at.LastTID)
 	return has, unreadable(ctx, err)
 }
 
