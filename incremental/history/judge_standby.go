@@ -17,7 +17,16 @@ func (v View) watch() Verdict {
 	if d, ok := v.sameName(); ok {
 		return d
 	}
+	if v.isBeforeJoined() {
+		return v.about(StaleSource, Stop, v.Log.newest().Head)
+	}
 	return v.follow()
+}
+
+// isBeforeJoined reports whether the log ends before the epoch that a standby has joined. To follow it would bring
+// back the history of a master that was replaced.
+func (v View) isBeforeJoined() bool {
+	return v.Node.Role == Standby && len(v.Log.Epochs) > 0 && v.Log.newest().Head.Epoch < v.Node.Joined
 }
 
 // sameName refuses a standby that was given the name and the path of its master. After its promotion, that master
@@ -220,6 +229,8 @@ func (v View) rejoin() Verdict {
 	}
 	d, ok := v.strange()
 	switch {
+	case (!ok || d.Rule == Parted) && v.isBeforeJoined():
+		return v.about(StaleSource, Stop, log.newest().Head)
 	case ok && (d.Rule == Parted || d.Rule == TwoHistories && v.Yield):
 		return v.about(MustRejoin, CutBack, log.newest().Head)
 	case ok:

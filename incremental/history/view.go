@@ -200,6 +200,8 @@ type Node struct {
 	Epoch          int    // that this promotion wants to begin
 	Taking         bool   // the promotion is the taking of an offer
 	Offering       bool   // an offer is out; with Promote: the place that decides it may be lost
+	// Joined is the latest epoch that its state lists. After a rejoin, Data.fs does not have that epoch yet.
+	Joined int
 	// Acceptance is what the node's standby status in the repository says, "" when it accepts no handover.
 	Acceptance string
 	// Named: Host is a configured name, which a copy of the configuration gives to another node too.

@@ -58,7 +58,7 @@ type State struct {
 	Lineage string `json:"lineage"`
 	Role    Role   `json:"role"`
 	// Zeros led to what is applied here, and to Next: the entry that began each epoch, as the log has them. Those of a
-	// promoted node are delivered to every repository that lacks them.
+	// promoted node are delivered to every repository that lacks them. A rejoin adds those up to the new master's.
 	Zeros   history.Zeros `json:"epochs,omitempty"`
 	Source  string        `json:"repository"` // the repository that was followed last, as messages name it
 	Applied Applied       `json:"applied"`
@@ -263,6 +263,9 @@ func (s State) View(ctx context.Context, acceptance string) history.Node {
 		Role: history.Standby, Line: s.Line(), Acceptance: acceptance, Named: nodename.IsConfigured(ctx)}
 	if s.Role == Promoted {
 		n.Role = history.Master
+	}
+	for _, zero := range s.Zeros {
+		n.Joined = max(n.Joined, zero.Epoch)
 	}
 	if p := s.Promoting; p != nil {
 		n.Promotion, n.Epoch, n.Taking = p.ID, p.Epoch, p.Taking

@@ -10,6 +10,7 @@ import (
 
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/continuity"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
@@ -74,7 +75,19 @@ func (r *rejoin) plan(ctx context.Context) error {
 	if err == nil && len(r.zeros) == 0 {
 		err = r.lacks(at.Zero().Path())
 	}
+	if err == nil && at.Epoch < head.Epoch {
+		err = r.addLaterEpochs(ctx, head)
+	}
 	return errors.Join(err, r.space())
+}
+
+// addLaterEpochs makes the state list the epochs up to head, so that the node follows no source that ends before.
+func (r *rejoin) addLaterEpochs(ctx context.Context, head history.Ref) error {
+	all, err := r.log.Zeros(ctx, head)
+	if err == nil && all.Find(r.zeros[0].Ref()) != nil {
+		r.zeros = all
+	}
+	return err
 }
 
 // advance lets applied name the newest entry that this node had and that led to head, instead of the increment before
@@ -149,6 +162,8 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 			"whether another host was promoted too", r.Source).Keeping("nothing was changed").
 			Remedy("if this host is to stay the master, record its promotion with a backup that reaches %s: %s",
 				r.Source, fault.Run("backup"))
+	case v.Rule == history.StaleSource && v.Entry.Epoch < n.Joined:
+		err = r.refuseEarlierEpoch(v.Entry.Epoch)
 	case v.Rule == history.NoMaster, v.Rule == history.OfferOpen:
 		err = fault.New(fault.Gap, "%s", v.Text()).Keeping("nothing was changed").Remedy("%s", v.NextStep())
 	case v.Rule == history.IsMaster && r.stateless && n.Lineage == "": // the log does not name this node
@@ -157,6 +172,24 @@ func (r *rejoin) judge(ctx context.Context) (head history.Ref, must bool, err er
 		err = incremental.Refusal(v)
 	}
 	return head, false, err
+}
+
+// refuseEarlierEpoch returns the gap of a source that ends with an earlier epoch than the one that this standby knows.
+func (r *rejoin) refuseEarlierEpoch(epoch int) error {
+	joined := r.state.Zeros[len(r.state.Zeros)-1]
+	from := r.state.Source
+	if from == "" || from == r.Source.String() {
+		from = "OTHER"
+	}
+	next := fault.Run("rejoin", "--data", r.Data, "--from", from)
+	if backend.AbilitiesOf(r.Source).Has(backend.IsEncrypted) { // the key of this run may not open the other target
+		next = next.With("--key", "RECOVERY.KEY")
+	}
+	return fault.New(fault.Gap, "%s is out of date: it ends with epoch %d, and %s was promoted to epoch %d", r.Source,
+		epoch, joined.Host, joined.Epoch).Keeping("nothing was changed").
+		Remedy("rejoin from a target of %s: %s\n"+
+			"only if every copy of that epoch is lost: move %s, %s and the blobs away, and let watch build them again",
+			joined.Host, next, r.Data, node.StatePath(r.Data))
 }
 
 // hasMasterLeft reports whether the master has moved from this host and path to another.

@@ -193,5 +193,5 @@ type rejoin struct {
 	chain  []history.Name // see findChain
 	// journal is what the new master has brought behind the newest increment.
 	journal repository.Increment
-	zeros   history.Zeros // that led to what Data.fs will have
+	zeros   history.Zeros // that led to the head of the source
 }

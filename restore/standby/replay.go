@@ -174,8 +174,8 @@ func (s *follower) apply(ctx context.Context, r history.Record) error {
 		}
 		st := s.state.current
 		st.Applied.Entry = r.Ref()
-		if r.Number == 0 {
-			st.Zeros = append(slices.Clip(st.Led()), r.Entry)
+		if r.Number == 0 && st.Zeros.Find(r.Ref()) == nil { // a rejoin may have listed it
+			st.Zeros = append(slices.Clip(s.state.current.Led()), r.Entry)
 		}
 		return s.state.write(st)
 	}

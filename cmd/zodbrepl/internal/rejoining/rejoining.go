@@ -28,7 +28,7 @@ type Options struct {
 	DB      site.Database // its From is the repository of the new master
 	Connect transport.Options
 	Rejoin  rejoin.Options // Run sets Data and Source
-	// KeepKeyIn is a configuration that cannot decrypt From, and is to use the key of DB.From; nil: none is changed.
+	// KeepKeyIn is a configuration that cannot decrypt its "from", and is to follow DB.From; nil: none is changed.
 	KeepKeyIn *app.ConfigFile
 	// SkipsOwnRepository leaves out the examination of this host's repository, for a dry run that nobody reads.
 	SkipsOwnRepository bool
@@ -52,9 +52,9 @@ func Run(ctx context.Context, o Options) (res Result, err error) {
 	r.Source = source
 
 	res.Result, err = o.runInTurn(ctx, r)
-	if errors.Is(err, fault.Refused) {
+	if errors.Is(err, fault.Refused) || errors.Is(err, fault.Usage) { // the key may be that of another target
 		stale := timeout.Do(ctx, timeout.Limit{Where: source, After: otherCopiesLimit},
-			func() error { return o.promotionElsewhere(ctx, source) })
+			func() error { return o.promotionElsewhere(ctx) })
 		if errors.Is(stale, fault.Gap) {
 			err = stale
 		}
@@ -117,31 +117,40 @@ func (o Options) pauseService(ctx context.Context) (resume func(), err error) {
 // otherCopiesLimit is half the time that keepalived gives its check, which runs rejoin.
 const otherCopiesLimit = 2 * time.Second
 
-// promotionElsewhere returns a Gap if the source is this host's own repository, and a target that can be read has a
-// later epoch. A script starts the server after a refusal.
-func (o Options) promotionElsewhere(ctx context.Context, source backend.Source) error {
-	if dir := backend.Dir(o.DB.From.Local()); dir == "" || !audit.BacksUpInto(dir) {
+// promotionElsewhere returns a Gap if a target that can be read has a later epoch than the source. A script starts the
+// server after a refusal. A dry run that nobody reads asks the targets only if the source is this host's repository.
+func (o Options) promotionElsewhere(ctx context.Context) error {
+	dir := backend.Dir(o.DB.From.Local())
+	if isOwn := dir != "" && audit.BacksUpInto(dir); !isOwn && o.SkipsOwnRepository {
 		return nil
 	}
-	sight := func(src backend.Source) history.Sight {
-		return repository.ReadLog(src).Sight(ctx, history.Line{}, history.Hint{})
+	to := o.Connect
+	to.Timeout = otherCopiesLimit
+	// A typed key may open only one of the copies, and the configured ones suffice for the logs.
+	sight := func(a site.Address) history.Sight {
+		place, err := site.With(to)(o.DB.AsConfigured(a))
+		if err != nil {
+			return history.Sight{}
+		}
+		defer place.Close()
+		return repository.ReadLog(place).Sight(ctx, history.Line{}, history.Hint{})
 	}
-	here := sight(source)
 
 	db := o.DB
 	db.Repository = db.From
-	to := o.Connect
-	to.Timeout = otherCopiesLimit
-	others := db.Fallbacks(ctx, otherCopiesLimit).Open(site.With(to))
-	defer others.Close()
-	for _, a := range others.Opened() { // the refusal says how far it holds
-		there := sight(a.Place)
+	others := db.Fallbacks(ctx, otherCopiesLimit).Besides(db.Configured.Repository)
+	if len(others) == 0 {
+		return nil
+	}
+	here := sight(db.From)
+	for _, a := range others { // the refusal says how far it holds
+		there := sight(a.Address)
 		if n := len(there.Epochs); n > 0 && there.Lineage == here.Lineage &&
 			there.Line().At.Epoch > here.Line().At.Epoch {
-			return fault.New(fault.Gap, "%s is out of date: %s shows that %s was promoted", source, a.Name,
+			return fault.New(fault.Gap, "%s is out of date: %s shows that %s was promoted", db.From.Name, a.Name,
 				there.Epochs[n-1].Host).Keeping("nothing was changed").
 				Remedy("keep ZEO stopped, and see what a rejoin from there would do: %s",
-					fault.Run("rejoin", "--dry-run", "--data", o.DB.Data, "--from", a.Address))
+					fault.Run("rejoin", "--dry-run", "--data", o.DB.Data, "--from", o.DB.AsConfigured(a.Address)))
 		}
 	}
 	return nil
