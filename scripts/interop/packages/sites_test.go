@@ -64,7 +64,7 @@ func hostThreeSites(t *testing.T, made string) {
 	bms1.Write("/root/recovery.key", a.key+"\n", 0o600)
 	a.bringKey(bms2, a.steps("Fail one site over"))
 	a.requireRoles(bms1, "master", "standby", "master")
-	a.requireRoles(bms2, "standby", "master", "standby")
+	a.requireRoles(bms2, "standby", "promoted", "standby")
 
 	for _, c := range customers {
 		master, standby := bms1, bms2
