@@ -43,13 +43,9 @@ func JournalAfter(ctx context.Context, log *history.Log, src backend.Source, hea
 			inc = Increment{}
 		}
 		if at == last.Entry.Ref() && inc.Empty() && last.Entry.Previous != nil {
-			// A live backup continues the journal before until the next one has begun.
-			_, before, err := readJournal(ctx, src, *last.Entry.Previous)
-			sealed, isSealed := errors.AsType[*backend.SealedError](err)
-			if err != nil && !(isSealed && sealed.Last <= last.Boundary().LastTID) {
+			if inc, err = inEarlierJournal(ctx, log, src, last); err != nil {
 				return Increment{}, err
 			}
-			_, inc, _ = before.cut(last.Boundary().Boundary)
 		}
 		if !inc.Empty() && promoted != nil {
 			return inc.upTo(*promoted)
@@ -70,6 +66,37 @@ func JournalAfter(ctx context.Context, log *history.Log, src backend.Source, hea
 		}
 	}
 	return Increment{}, nil
+}
+
+// inEarlierJournal returns the transactions after an increment that are in the journal of an earlier entry. A live
+// backup continues its journal until the next one has begun. A full backup by hand adds two entries meanwhile: a delta,
+// and itself.
+func inEarlierJournal(ctx context.Context, log *history.Log, src backend.Source, last Increment) (Increment, error) {
+	end := last.Boundary().Boundary
+	inc, err := journalFrom(ctx, src, *last.Entry.Previous, end)
+	if err != nil || !inc.Empty() || last.Kind != history.Full {
+		return inc, err
+	}
+
+	delta, err := log.Read(ctx, last.Entry.Previous.Name)
+	if err != nil {
+		return inc, unlessLogProblem(err)
+	}
+	if delta.Kind != history.Delta || delta.Previous == nil || delta.Data.LastTID > end.LastTID { // or a rollback
+		return inc, nil
+	}
+	return journalFrom(ctx, src, *delta.Previous, end)
+}
+
+// journalFrom returns the transactions after a boundary in the journal of an entry, if it has that boundary.
+func journalFrom(ctx context.Context, src backend.Source, entry history.Ref, from history.Boundary) (Increment, error) {
+	_, all, err := readJournal(ctx, src, entry)
+	sealed, isSealed := errors.AsType[*backend.SealedError](err)
+	if err != nil && !(isSealed && sealed.Last <= from.LastTID) {
+		return Increment{}, err
+	}
+	_, after, _ := all.cut(from)
+	return after, nil
 }
 
 // unlessLogProblem returns nil for a missing or damaged entry, which the readers of the log report themselves.

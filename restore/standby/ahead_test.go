@@ -3,6 +3,7 @@ package standby_test
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,6 +12,7 @@ import (
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/finding"
 	"zodbrepl/internal/fault"
+	"zodbrepl/restore"
 	"zodbrepl/restore/restoretest"
 )
 
@@ -156,4 +158,19 @@ func TestAJournalFromBeforeAnUnrecordedRollbackHidesNoDivergence(t *testing.T) {
 	_, err = p.Watch()
 	require.ErrorIs(t, err, fault.Diverged)
 	restoretest.RequireSame(t, want, p.StandbyBytes())
+}
+
+func TestARecoveryReadsTheJournalFromBeforeAFullBackupAndItsDelta(t *testing.T) {
+	p := restoretest.Following(t)
+	j := p.Journal()
+	j.Commit(1)
+	p.Backup()
+	p.Backup(restoretest.AsFull)
+	j.Commit(2)
+	p.Ship()
+
+	output := filepath.Join(t.TempDir(), "Data.fs")
+	_, err := restore.Recover(t.Context(), restore.RecoverOptions{Source: p.Shipped, Output: output})
+	require.NoError(t, err)
+	restoretest.RequireSame(t, restoretest.Read(t, p.G.Path()), restoretest.Read(t, output))
 }
