@@ -146,7 +146,7 @@ func FuzzKeyFile(f *testing.F) {
 			require.Regexp(t, fixed, err.Error())
 			return
 		}
-		writer, err := parseKey(fmt.Sprintf(writerText, k.ID(), k.metadata, k.dataTo))
+		writer, err := parseKey(fmt.Sprintf(writerText, k.ID(), k.purposeLine(), k.metadata, k.dataTo))
 		require.NoError(t, err)
 		require.Equal(t, k.ID(), writer.ID())
 	})

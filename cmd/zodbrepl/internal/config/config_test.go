@@ -31,13 +31,13 @@ storages:
 `), known)
 	require.NoError(t, err)
 	require.Equal(t, []Storage{
-		{"main", map[string]Setting{
+		{Name: "main", Settings: map[string]Setting{
 			"data":        {[]string{"/srv/Data.fs"}, 7, 11, true, false},
 			"codec":       {[]string{"gzip"}, 8, 12, true, false},
 			"keep-last":   {[]string{"7"}, 4, 14, false, false},
 			"keep-within": {[]string{"14d"}, 11, 15, true, false},
 		}},
-		{"catalog", map[string]Setting{
+		{Name: "catalog", Settings: map[string]Setting{
 			"codec":     {[]string{"zstd"}, 2, 8, false, false},
 			"targets":   {[]string{"/mnt/a", "/mnt/b"}, 3, 10, false, true},
 			"keep-last": {[]string{"3"}, 12, 24, true, false},
