@@ -81,10 +81,10 @@ func retireAll(ctx context.Context, r *app.Request) error {
 		}
 		o := j.Options.(*retireOptions)
 		d, err := o.survey(ctx, r.Console().Logger())
-		defer d.Close()
 		if err != nil {
 			return err
 		}
+		defer d.Close()
 		all = append(all, d)
 		surveyed[o] = d
 	}
@@ -113,7 +113,8 @@ func (o *retireOptions) survey(ctx context.Context, log *slog.Logger) (d retirem
 		}
 	}
 	return retirement.Survey(ctx, retirement.Options{DB: o.DB, Data: data, Name: o.Arguments[0], Storage: o.Storage,
-		ConfigPath: o.ConfigPath, Discard: o.discard, DryRun: o.DryRun, Open: o.BriefOpener(ctx, nil, log)})
+		ConfigPath: o.AnyFile().Path, Discard: o.discard, DryRun: o.DryRun,
+		Open: o.BriefOpener(ctx, nil, log)})
 }
 
 func runRetire(ctx context.Context, o *retireOptions, d retirement.Database, out *ui.Console) error {

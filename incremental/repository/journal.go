@@ -69,8 +69,8 @@ func JournalAfter(ctx context.Context, log *history.Log, src backend.Source, hea
 }
 
 // inEarlierJournal returns the transactions after an increment that are in the journal of an earlier entry. A live
-// backup continues its journal until the next one has begun. A full backup by hand adds two entries meanwhile: a delta,
-// and itself.
+// backup continues its journal until the next one has begun. A full backup by hand adds two entries meanwhile: a
+// delta, and itself.
 func inEarlierJournal(ctx context.Context, log *history.Log, src backend.Source, last Increment) (Increment, error) {
 	end := last.Boundary().Boundary
 	inc, err := journalFrom(ctx, src, *last.Entry.Previous, end)
@@ -89,7 +89,8 @@ func inEarlierJournal(ctx context.Context, log *history.Log, src backend.Source,
 }
 
 // journalFrom returns the transactions after a boundary in the journal of an entry, if it has that boundary.
-func journalFrom(ctx context.Context, src backend.Source, entry history.Ref, from history.Boundary) (Increment, error) {
+func journalFrom(ctx context.Context, src backend.Source, entry history.Ref,
+	from history.Boundary) (Increment, error) {
 	_, all, err := readJournal(ctx, src, entry)
 	sealed, isSealed := errors.AsType[*backend.SealedError](err)
 	if err != nil && !(isSealed && sealed.Last <= from.LastTID) {

@@ -38,7 +38,7 @@ type Database struct {
 	finding *retire.Plan   // nil: the name is not the kind of a recorded finding
 }
 
-// Survey opens and reads all copies that this host knows. The caller closes the Database, also after an error.
+// Survey opens and reads all copies that this host knows. The caller closes the Database.
 func Survey(ctx context.Context, o Options) (Database, error) {
 	d := Database{options: o, name: strings.TrimSpace(o.Name)}
 	s := retire.Site{Data: o.Data, IsConfigured: o.DB.Configured.Targets != nil}
@@ -71,7 +71,11 @@ func Survey(ctx context.Context, o Options) (Database, error) {
 	if p, ok := s.Finding(ctx, finding.Kind(d.name)); ok && !d.KnowsName() {
 		d.finding = &p
 	}
-	return d, ctx.Err()
+	if err := ctx.Err(); err != nil {
+		d.Close()
+		return Database{}, err
+	}
+	return d, nil
 }
 
 // Close closes the copies.
