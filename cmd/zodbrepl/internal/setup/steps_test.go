@@ -19,7 +19,8 @@ func TestInitSuggestsTheUnitsOnlyWhereTheyWork(t *testing.T) {
 		{app.DefaultConfig, "plone", "/srv/Data.fs", "User=plone"},
 		{app.DefaultConfig, "zope", "/home/zope/Data.fs", "protects /home"},
 	} {
-		s := newSetup(&host{options: &options{}})
+		sites := app.NewHost(c.config)
+		s := newSetup(&host{options: &options{}, sites: sites, file: sites.Default})
 		s.Config = c.config
 		s.Databases = []*initDatabase{{Name: "main", Data: c.data, owner: app.Owner{File: fi, Name: c.owner}}}
 		s.addSteps(true)
