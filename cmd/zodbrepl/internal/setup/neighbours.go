@@ -77,6 +77,9 @@ func (h *host) refuseSharing(ctx context.Context) error {
 			}
 		}
 	}
+	if err := h.refuseSharedCronJobs(); err != nil {
+		return err
+	}
 	return h.refuseSharedTimers(ctx)
 }
 
@@ -159,6 +162,23 @@ func groupName(gid uint32) string {
 	return id
 }
 
+// refuseSharedCronJobs refuses a further site if a cron job of an existing one would fail from then on, because the
+// job gives no name and its user has both sites.
+func (h *host) refuseSharedCronJobs() error {
+	owner := h.Databases[0].owner.Name
+	for _, line := range Systemd.CronLines() {
+		i := slices.IndexFunc(h.neighbours, func(other resident) bool {
+			return line.User == "root" || line.User == owner && line.User == other.owner.Name
+		})
+		if i >= 0 && line.NeedsSiteName() {
+			return fault.New(fault.Refused, "init: a job of %s in %s selects no site, and would fail with two",
+				line.User, line.Path).Remedy("first add --storage %s to its lines with prune, recover, --prune, "+
+				"--target or --key", fault.Text(h.neighbours[i].file.Name()))
+		}
+	}
+	return nil
+}
+
 // refuseSharedTimers refuses a named site that the timers of the default site would see too. They give no name, so the
 // prune timer would fail from then on.
 func (h *host) refuseSharedTimers(ctx context.Context) error {
@@ -174,7 +194,7 @@ func (h *host) refuseSharedTimers(ctx context.Context) error {
 	if err != nil || len(timers) == 0 {
 		return err
 	}
-	return fault.New(fault.Refused, "init: %s would also work on the new site", timers[0]).
+	return fault.New(fault.Refused, "init: %s would also process the new site", timers[0]).
 		Remedy("first replace the timers by the service: %s",
 			fault.Text(h.initCommandFor(h.sites.Default.Name(), "--start")))
 }

@@ -209,13 +209,11 @@ var oldUnitName = regexp.MustCompile(`\bzodbrepl-(live|watch|backup)\b`)
 
 // adviseOnOldJobs warns of what would start the jobs of the service a second time, and is not init's to change.
 func (s *starter) adviseOnOldJobs() {
-	for _, path := range Systemd.CronFiles() {
-		if s.file.Site != "" {
-			s.warn("%s runs zodbrepl: a line whose user may read several sites needs --storage", path)
-			continue
+	if s.file.Site == "" { // the crontabs are older than a named site, and are meant for the default one
+		for _, path := range Systemd.CronFiles() {
+			s.warn("%s runs zodbrepl: remove its lines for backup, verify and drill, which the service does; remove "+
+				"one for prune if the setting prune is on, and one for check if you have alerts", path)
 		}
-		s.warn("%s runs zodbrepl: remove its lines for backup, verify and drill, which the service does; remove one "+
-			"for prune if the setting prune is on, and one for check if you have alerts", path)
 	}
 	for _, name := range app.SettingNames() {
 		namesUnit := func(db *initDatabase) bool { return oldUnitName.MatchString(app.First(db.settings, name)) }

@@ -228,17 +228,3 @@ var escapes = strings.NewReplacer("%", "%%", `\`, `\\`, `"`, `\"`, "\n", `\n`, "
 func escaped(text string) string { return escapes.Replace(text) }
 
 func quoted(text string) string { return `"` + escaped(text) + `"` }
-
-// CronFiles returns the crontabs that this user can read, and that have a line which runs a job of the service.
-func (s Systemd) CronFiles() (files []string) {
-	for _, pattern := range []string{"etc/crontab", "etc/cron.d/*", "var/spool/cron/*", "var/spool/cron/crontabs/*"} {
-		paths, _ := filepath.Glob(filepath.Join(s.Root, pattern))
-		for _, path := range paths {
-			text, _ := durable.ReadFile(path, maxFile)
-			if cronJob.Match(text) {
-				files = append(files, path)
-			}
-		}
-	}
-	return files
-}

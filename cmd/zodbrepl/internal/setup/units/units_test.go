@@ -192,3 +192,30 @@ func TestOnlyCrontabsWithAJobOfTheServiceAreFound(t *testing.T) {
 	h.write("var/spool/cron/crontabs/zope", "* * * * * /usr/bin/zodbrepl backup\n")
 	require.Equal(t, []string{h.Root + "/var/spool/cron/crontabs/zope"}, h.CronFiles())
 }
+
+func TestACronLineNeedsANameOnlyIfItDecidesAboutASiteThatItDoesNotSelect(t *testing.T) {
+	for text, want := range map[string]bool{
+		"zodbrepl backup":                                  false,
+		"zodbrepl check --textfile /x.prom":                false,
+		"zodbrepl backup && other --prune":                 false,
+		"zodbrepl backup --prune":                          true,
+		"/usr/bin/zodbrepl ship --target=/mnt/zodb":        true,
+		"zodbrepl backup && zodbrepl prune":                true,
+		"zodbrepl prune --storage main":                    false,
+		"zodbrepl backup -f /a/Data.fs -r /b --target /c":  false,
+		"ZODBREPL_CONFIG=/etc/other/z.yaml zodbrepl prune": false,
+	} {
+		require.Equal(t, want, CronLine{Text: text}.NeedsSiteName(), text)
+	}
+}
+
+func TestACronLineHasTheUserWhoRunsIt(t *testing.T) {
+	h := newHost(t)
+	h.write("etc/crontab", "# a comment\n\n0 1 * * *\troot a\n@daily zope b\n")
+	h.write("var/spool/cron/crontabs/shop", "0 1 * * * c\n")
+	var users []string
+	for _, line := range h.CronLines() {
+		users = append(users, line.User)
+	}
+	require.Equal(t, []string{"root", "zope", "shop"}, users)
+}
