@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	_ "embed"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -92,22 +93,23 @@ func runConfig(ctx context.Context, o *configOptions, out *ui.Console) error {
 		doc.Warnings = app.MisspeltVariables()
 	}
 	var sites []effective
-	var wrong error
+	var mistakes []error
 	for _, file := range files {
 		e, err := ui.Interruptible(ctx, func() (effective, error) { return o.readEffective(file) })
 		if err == nil && what == "check" { // cluster managers ask for the settings also while a mount hangs
 			err = e.checkUsable()
 		}
 		if err != nil {
-			wrong = cmp.Or(wrong, host.ExplainName(o.Storage, err))
+			mistakes = append(mistakes, host.ExplainName(o.Storage, err))
 			continue
 		}
 		if what == "check" {
-			wrong = cmp.Or(wrong, doc.addOddities(ctx, e, len(files) > 1))
+			mistakes = append(mistakes, doc.addOddities(ctx, e, len(files) > 1))
 		}
 		sites = append(sites, e)
 		doc.Settings = append(doc.Settings, e.shown()...)
 	}
+	wrong := errors.Join(mistakes...)
 	if len(sites) == 0 || what == "check" && len(sites) < len(files) {
 		return wrong
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/setup"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/fixtures"
 	"zodbrepl/internal/testing/testkit"
@@ -228,6 +230,52 @@ func TestAMistakeInOneSiteHidesAndHindersNoOther(t *testing.T) {
 
 	a.write("etc/sites/club/zodbrepl.yaml", "data: /x/Data.fs\nrepository: /y\n")
 	require.Contains(t, a.run(2, "status --storage club"), "does not begin with that of its site")
+
+	a.write("etc/zodbrepl.yaml", "kep-last: 5\n")
+	require.Regexp(t, `(?s)etc/zodbrepl.yaml.*kep-last.*sites/club/zodbrepl.yaml`, a.run(2, "config check"))
+}
+
+func TestInitAddsNoSiteThatWouldMakeACronJobFail(t *testing.T) {
+	a := newAgency(t)
+	a.run(0, "init "+a.install("first", "Data.fs"))
+	addShop := "init --storage shop " + a.install("shop", "Data.fs")
+	before := setup.Systemd
+	t.Cleanup(func() { setup.Systemd = before })
+	setup.Systemd.Root = t.TempDir()
+	crontab := setup.Systemd.Root + "/etc/cron.d/zodbrepl"
+	require.NoError(t, os.MkdirAll(filepath.Dir(crontab), 0o755))
+	me, err := user.Current()
+	require.NoError(t, err)
+
+	for _, name := range []string{"root", me.Username} {
+		a.write(crontab, "* * * * * "+name+" zodbrepl backup --prune\n")
+		require.Regexp(t, `(?s)cron.d/zodbrepl selects no site.*add --storage main`, a.run(3, addShop))
+		require.NoDirExists(t, "etc/sites/shop")
+	}
+
+	a.write(crontab, "* * * * * root zodbrepl backup --prune --storage main\n@daily stranger zodbrepl prune\n")
+	a.run(0, addShop)
+}
+
+func TestASiteIsNotOKWhileOnlyOneOfItsDatabasesIsPromoted(t *testing.T) {
+	a := newAgency(t)
+	a.add("club", "", "Data.fs", "Catalog.fs")
+	a.run(0, "backup")
+	t.Setenv("ZODBREPL_CONFIG", site.Absolute("new/etc/zodbrepl.yaml"))
+	t.Setenv("ZODBREPL_NODE_NAME", "new")
+	require.NoError(t, os.MkdirAll("new/club", 0o700))
+	conf := writeZEOConf(t, "new", site.Absolute("new/club/Data.fs"), site.Absolute("new/club/Catalog.fs"))
+	a.run(0, "init "+conf+" --storage club -r new/repo --target club/target --standby")
+	a.run(0, "watch --once --storage club.main")
+	a.run(0, "watch --once --storage club.2")
+	const finding = "of the same server is a standby"
+	require.NotContains(t, a.run(0, "status"), finding)
+
+	a.run(0, "promote --storage club.main")
+	require.Regexp(t, `(?s)WARNING +club.2: .*`+finding+`.*promote .*--storage club.2`, a.run(0, "status"))
+
+	a.run(0, "promote --storage club.2")
+	require.NotContains(t, a.run(0, "status"), finding)
 }
 
 func TestThePageShowsAllSitesAlsoBesideAMistake(t *testing.T) {

@@ -49,12 +49,36 @@ func (n Node) ZEOConfFindings(ctx context.Context) []monitor.Finding {
 			found[i].Level = triage.Warning
 			found[i].Next = fault.Text("make the two files agree before a promotion")
 		}
+		if other := n.promotedSibling(ctx, z); other != "" {
+			found = append(found, monitor.Finding{Level: triage.Warning,
+				Text: fmt.Sprintf("%s is promoted, but %s of the same server is a standby", other, z.own.Name),
+				Next: fault.Stepf("if this host is to be the master, run %s\notherwise let %s rejoin too",
+					fault.Run("promote"), other)})
+		}
 	case err != nil:
 		found = []monitor.Finding{{Level: triage.Warning,
 			Text: fmt.Sprintf("cannot compare %s with the server's configuration: %s", z.config, fault.Line(err)),
 			Next: fault.Stepf("make sure that this user can read %s\n%s", z.path, z.headingStep())}}
 	}
 	return found
+}
+
+// promotedSibling returns a promoted database that is in one zeo.conf with this standby, or "". A server needs all of
+// its databases, so that failover is not complete.
+func (n Node) promotedSibling(ctx context.Context, z zeoComparison) string {
+	name, _ := timeout.Get(ctx, n.diskLimit(z.path), func() (string, error) { // each database reports its own disk
+		served, err := readFileStorages(z.path) // a standby need not have that file yet
+		isServed := func(db site.Settings) bool {
+			return slices.ContainsFunc(served, func(st zconfig.Storage) bool { return mayBe(st.Data, db.Data) })
+		}
+		for _, db := range z.all {
+			if st, _, _ := node.ReadState(ctx, db.Data); st.Role == node.Promoted && isServed(db) && isServed(z.own) {
+				return db.Name, nil
+			}
+		}
+		return "", err
+	}, nil)
+	return name
 }
 
 // zeoComparison compares the configuration of the server with that of zodbrepl.
