@@ -1,14 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -52,9 +50,9 @@ func (s *gappy) runRound(line string, at func(point string), isDone func() bool)
 	ctx, stop := context.WithCancel(crashpoint.With(s.t.Context(), at))
 	defer stop()
 	ended := make(chan int, 1)
-	var printed bytes.Buffer
+	var printed output
 	args := strings.Fields(s.expand("zodbrepl " + line))
-	go func() { ended <- runUntil(ctx, args, io.Discard, &lockedWriter{w: &printed}) }()
+	go func() { ended <- runUntil(ctx, args, io.Discard, &printed) }()
 
 	if strings.Contains(line, "--live") {
 		until(s.t, "the upkeep", func() bool { return len(ended) > 0 || isDone() })
@@ -62,17 +60,6 @@ func (s *gappy) runRound(line string, at func(point string), isDone func() bool)
 	}
 	code := <-ended
 	require.Zero(s.t, code, printed.String())
-}
-
-type lockedWriter struct {
-	mu sync.Mutex
-	w  io.Writer
-}
-
-func (l *lockedWriter) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.w.Write(b)
 }
 
 // arePruned reports whether each of some copies has only one full backup.

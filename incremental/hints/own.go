@@ -35,14 +35,14 @@ type Own struct {
 	Blobs history.Ref `json:"blobs,omitzero"`
 	// Examined is the increment up to which that chain lists the blobs of transformed records.
 	Examined history.Ref `json:"blobs_examined,omitzero"`
-	// Lacking has blobs of that chain that the blob directory lacked, as many as are named. The next runs look whether
-	// it has one of them again.
+	// Lacking lists the first blobs of that chain that were missing from the blob directory. Later runs check whether
+	// one of them is back.
 	Lacking []blob.ID `json:"lacking_blobs,omitempty"`
-	// Look is what the blob directory lacked of that chain when it was last compared.
+	// Look is the result of the last comparison of the blob directory with that chain.
 	Look BlobLook `json:"blob_look,omitzero"`
 	// Sample has a few of the blobs that the repository should have.
 	Sample BlobSample `json:"blob_sample,omitzero"`
-	// Magic is that of the newest chain.
+	// Magic has the first bytes of the Data.fs in the newest chain.
 	Magic ChainMagic `json:"magic,omitzero"`
 	// Chain is the newest chain, as the policy for full backups sees it.
 	Chain ChainSize `json:"chain,omitzero"`
@@ -88,7 +88,7 @@ func (h Own) CheckLost(repo backend.Source, data, blobs string) error {
 			fault.Run("retire", where, "--discard", "-r", where))
 }
 
-// SourceFile is a Data.fs of this host.
+// SourceFile identifies the Data.fs that a backup has read. A pack or a recovery gives the path another inode.
 type SourceFile struct {
 	Path   string `json:"data"`
 	Device uint64 `json:"device"`

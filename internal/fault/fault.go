@@ -111,7 +111,7 @@ func Unwritable(path string, err error, again string) *Error {
 		Remedy("check the disk (free space, permissions, errors), then %s", again)
 }
 
-// IsUnwritable reports whether an error is that of a full or read-only directory.
+// IsUnwritable reports whether the cause of an error is a full or read-only directory.
 func IsUnwritable(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EROFS) ||
 		errors.Is(err, fs.ErrPermission)

@@ -13,7 +13,7 @@ var process struct {
 	tried   map[string]Key // by the name of a target
 }
 
-// Use makes Find look beside these configurations, which need not exist. Without any it looks nowhere.
+// Use makes Find search the access keys beside these configurations, which need not exist. Without any it finds none.
 func Use(configs ...string) {
 	process.Lock()
 	defer process.Unlock()

@@ -84,7 +84,12 @@ func (c *ConfigFile) refresh() error {
 	if err != nil {
 		return err
 	}
-	c.parsed, c.file, c.index, c.all, c.odd = now, file, map[string]int{}, nil, nil
+
+	c.parsed = now
+	c.file = file
+	c.all = nil
+	c.odd = nil
+	c.index = map[string]int{}
 	for i, s := range file.Storages {
 		c.index[s.Name] = i
 		file.Storages[i].Site = c.Site

@@ -48,7 +48,8 @@ func (h *Host) Named(name string) *ConfigFile {
 	return h.named[name]
 }
 
-// FileOf returns the configuration that has a site or a database of this name, or else the default one.
+// FileOf returns the configuration of the named site that a value of --storage selects, as in "shop" or "shop.main".
+// For any other value it returns the default configuration.
 func (h *Host) FileOf(name string) *ConfigFile {
 	if named := config.SiteOf(name); config.HasSite(h.Default.Path, named) {
 		return h.Named(named)

@@ -8,7 +8,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/config"
 )
 
-// Selected is a database that a command works on, with the configuration of its site.
+// Selected is a database that a command processes, with the configuration of its site.
 type Selected struct {
 	config.Storage
 	File *ConfigFile

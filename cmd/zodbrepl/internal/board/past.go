@@ -17,7 +17,8 @@ func (d Database) PastReader(ctx context.Context) *page.PastReader {
 	return d.pastReader(ctx, newTurn(d.Timeout))
 }
 
-// pastReader takes turns with the readings of the status, and lets them pass between the chains of a long history.
+// pastReader returns the reader of the database's history for the page. It shares one turn with the readings of the
+// status, and releases it after each chain, so that a long history does not delay them.
 func (d Database) pastReader(ctx context.Context, t turn) *page.PastReader {
 	return &page.PastReader{Read: func() page.Past {
 		release := t.take()

@@ -143,7 +143,7 @@ func (e Examination) Finished(ctx context.Context, log *slog.Logger) {
 	})
 }
 
-// HasBackups reports whether a place is known to be a repository, of zodbrepl or of repozo.
+// HasBackups reports whether a directory or target is known to be a repository, of zodbrepl or of repozo.
 func HasBackups(ctx context.Context, repo backend.Source) bool {
 	entries, _ := repo.List(ctx, "")
 	return HasStamp(entries)

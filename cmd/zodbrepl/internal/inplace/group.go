@@ -16,8 +16,8 @@ type Group []*Recovery
 // Run recovers the database with an index, and keeps ZODB's lock. The result is as that of Recovery.Run.
 func (g Group) Run(ctx context.Context, i int) (*Result, error) { return g[i].run(ctx) }
 
-// Finish releases the locks, and returns the error of the group. err is that of Prepare or of any Run. Unless the
-// databases may be left at different points, it removes the intents, calls checkFit, and compares the blobs.
+// Finish releases the locks, and returns the error of the group. err is the error of Prepare or of any Run. Unless
+// the databases may be left at different points, it removes the intents, calls checkFit, and compares the blobs.
 func (g Group) Finish(ctx context.Context, err error, checkFit func([]integrity.Database) error) error {
 	if err != nil && slices.ContainsFunc(g, func(p *Recovery) bool { return p.isUnfinished }) &&
 		slices.ContainsFunc(g, func(p *Recovery) bool { return !p.isDone }) {

@@ -79,7 +79,8 @@ func readPoint(ctx context.Context, all ...*Recovery) (*moment.Value, error) {
 	return &at, err
 }
 
-// intend stores the intent, with the recovery point if that is known.
+// intend records beside Data.fs that a recovery in place has begun, and to which point, so that the next run can
+// continue it after a crash.
 func (p *Recovery) intend() error {
 	p.intent.Given = p.at
 	if p.point != nil && !p.point.Latest {

@@ -136,7 +136,7 @@ func (p *Recovery) locateUnsaved(ctx context.Context) (res restore.RecoverResult
 	return res, res.Chain != ""
 }
 
-// isTransaction reports whether the tid of a value is that of a commit of the site, without a look at its backups.
+// isTransaction reports whether the site is known to have committed the tid of a value. It reads no backup.
 func (p *Recovery) isTransaction(ctx context.Context, v moment.Value) bool {
 	_, has, _ := copysearch.FindInData(ctx, p.data, v.TID)
 	return has || v.IsKnown || p.command.IsOfOtherDatabase(ctx, v.TID)

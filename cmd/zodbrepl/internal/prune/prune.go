@@ -17,7 +17,7 @@ import (
 	"zodbrepl/transport"
 )
 
-// Options are those of Run. The repository of DB is the copy that is pruned.
+// Options configure a prune. The repository of DB is the copy that is pruned.
 type Options struct {
 	DB        site.Database
 	Retention site.Retention

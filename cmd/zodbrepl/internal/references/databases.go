@@ -74,8 +74,8 @@ func DatabaseAt(all []crossref.Database, data string) (_ crossref.Database, ok b
 	return all[i], true
 }
 
-// BrokenInto returns the broken references from the other configured databases into a Data.fs. If there is none, it
-// clears their finding, except in a dry run. With an error there may be more.
+// BrokenInto returns the references of the other configured databases to objects that a Data.fs does not have. If
+// there are none, it clears the stored finding about them, except in a dry run. With an error the list is incomplete.
 func BrokenInto(ctx context.Context, of site.Site, data string, isDryRun bool, log *slog.Logger) (
 	[]crossref.Break, error) {
 	all := Databases(ctx, of, data)

@@ -38,7 +38,7 @@ func (m repozo) hasDonors(ctx context.Context) bool {
 	return len(targets) > 0
 }
 
-// auditBeforeKillOld takes the turn of the repository that is due, before a full backup removes the old chains.
+// auditBeforeKillOld audits the repository if that is due, before a full backup with -k removes the old chains.
 func (m repozo) auditBeforeKillOld(ctx context.Context) {
 	if !m.hasDonors(ctx) {
 		return

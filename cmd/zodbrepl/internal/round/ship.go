@@ -57,7 +57,7 @@ func (m *Master) shipmentAfterBackup(pending *rollback.Pending) transport.ShipOp
 	return s
 }
 
-// send makes one shipment with progress bars, and tells the audit how it has ended.
+// send makes one shipment with progress bars, and reports its outcome to the audit.
 func (m *Master) send(ctx context.Context, s transport.ShipOptions) ([]transport.TargetResult, error) {
 	var done func()
 	s.Progress, s.Log, done = m.Console.ShipProgress(s.Targets)

@@ -10,7 +10,7 @@ import (
 	"zodbrepl/internal/sys/clock"
 )
 
-// timerInterval is that of zodbrepl-backup.timer.
+// timerInterval is the time between two backups that zodbrepl-backup.timer starts.
 const timerInterval = time.Minute
 
 // timer has the time of the next backups that replace those of the systemd timer. All databases of a command share it.

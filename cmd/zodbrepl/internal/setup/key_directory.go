@@ -67,7 +67,8 @@ func (k *keyring) planNewKeys() error {
 	}
 }
 
-// warnOfOtherSitesKey says so if --key is that of a site with another user. The person has asked for that.
+// warnOfOtherSitesKey warns if a site with another user has the key that --key gives. It does not refuse: reusing a
+// key is what the option is for, and a restore has no other key.
 func (k *keyring) warnOfOtherSitesKey() {
 	own := k.residentOf(k.Databases[0])
 	for _, other := range k.neighbours {

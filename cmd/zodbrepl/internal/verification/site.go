@@ -19,7 +19,8 @@ import (
 	"zodbrepl/restore/node"
 )
 
-// siteParts has the parts of a configured database besides its repository. The zero value, for typed paths, has none.
+// siteParts has what verify examines besides the repository: the targets, the blob directory and a standby's Data.fs.
+// It is zero if the command line gives paths instead of a configured database.
 type siteParts struct {
 	audit.Site                 // without copies on a standby
 	unknown    error           // why the targets are not known

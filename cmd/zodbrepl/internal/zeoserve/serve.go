@@ -62,7 +62,7 @@ func (d Database) Source() gate.Source {
 	return source
 }
 
-// Options are those of the server.
+// Options configure the read-only ZEO server.
 type Options struct {
 	Listen      zeo.ListenOptions
 	Certificate string // the path of the server's certificate, if Listen has TLS
