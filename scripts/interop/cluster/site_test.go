@@ -135,7 +135,7 @@ func newSite(t *testing.T) *site {
 	require.NoError(t, err, "%s", out)
 	t.Cleanup(func() { _ = exec.Command("umount", "-l", s.disk).Run() })
 	s.server = userspace.Serve(t, userspace.Usual, s.disk, s.share)
-	s.lan = machine.NewLAN(t) // it ends before the share
+	s.lan = machine.NewLAN(t)
 	key := make([]byte, 256)
 	_, _ = rand.Read(key)
 	venv, err := filepath.EvalSymlinks(filepath.Join(root, ".venv"))

@@ -62,6 +62,7 @@ func NewLAN(t testing.TB) *LAN {
 	require.Zero(t, os.Getuid(), "machines need root")
 	mounted, err := exec.Command("findmnt", "-rnt", "cgroup2", "-o", "TARGET").Output()
 	require.NoError(t, err, "machines need a mounted cgroup2")
+	t.TempDir() // the first call registers the removal of every TempDir, which must follow the machines' end
 	dir, err := os.MkdirTemp("", "machines")
 	require.NoError(t, err)
 	root, _, _ := strings.Cut(string(mounted), "\n")
