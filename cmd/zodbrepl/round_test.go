@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/copies/auditstate"
+	"zodbrepl/incremental/hints"
 	"zodbrepl/internal/sys/crashpoint"
 	"zodbrepl/internal/sys/nodename"
 )
@@ -158,4 +160,26 @@ func TestALongFillStopsNeitherTheIncrementsNorThePruneOfALiveBackup(t *testing.T
 	s.upload(2, "during the fill")
 	until(t, "the increment", func() bool { return deltasIn(t, s.dir) > deltas })
 	until(t, "the prune", func() bool { return !app.IsPresent(expired) })
+}
+
+func TestALiveBackupFillsGapsOnlyAfterItsFirstShipmentToEachTarget(t *testing.T) {
+	s := newGappy(t, "directory", "keep-last: 99")
+	s.missChains()
+	defer func(usual time.Duration) { auditor.Interval = usual }(auditor.Interval)
+	auditor.Interval = 10 * time.Millisecond
+
+	// Only OLD has the older chains. Its shipment waits until the other copies have had their audits.
+	otherShipment, err := backend.LockFile(t.Context(), "repo/"+hints.ShipLock(s.expand("OLD")), "ship")
+	require.NoError(t, err)
+	defer otherShipment.Close()
+	var turns, gaps atomic.Int32
+	s.runRound("backup --live --increment-every 50ms", func(point string) {
+		switch {
+		case point == "turn taken" && turns.Add(1) == 2:
+			time.AfterFunc(100*time.Millisecond, func() { otherShipment.Close() })
+		case point == "gap noted":
+			gaps.Add(1)
+		}
+	}, func() bool { return gaps.Load() > 0 })
+	require.Positive(t, gaps.Load())
 }

@@ -3,10 +3,12 @@ package round
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
 	"zodbrepl/cmd/zodbrepl/internal/auditor"
+	"zodbrepl/incremental/backend/lockfile"
 	"zodbrepl/transport"
 )
 
@@ -29,10 +31,14 @@ func (l *Live) keepUp(ctx context.Context) {
 		case <-hasOutcome:
 			after = l.outcomes.latest()
 		}
+		// A fill knows the older chains of a target only from its audit, which follows its first shipment.
+		mayFill := !l.outcomes.awaitsShipment(l.targets)
 		if err := l.m.Upkeep(ctx, after); err != nil && ctx.Err() == nil {
 			l.m.logFailedPrune(err)
 		}
-		l.wasAudited.raise()
+		if mayFill {
+			l.wasAudited.raise()
+		}
 	}
 }
 
@@ -81,7 +87,21 @@ func (o *outcomes) noteShipment(target string, err error) {
 	if o.shipments == nil {
 		o.shipments = map[string]error{}
 	}
-	o.shipments[target] = err
+	// A first shipment that another run has delayed is repeated, so it has not ended.
+	if _, hasEnded := o.shipments[target]; hasEnded || !errors.Is(err, lockfile.ErrHere) {
+		o.shipments[target] = err
+	}
+}
+
+// awaitsShipment reports whether the first shipment to one of the targets has yet to succeed or fail. None is awaited
+// while the increments fail.
+func (o *outcomes) awaitsShipment(targets []*liveTarget) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.backupErr == nil && slices.ContainsFunc(targets, func(t *liveTarget) bool {
+		_, hasEnded := o.shipments[t.String()]
+		return !hasEnded
+	})
 }
 
 // latest returns them as the Outcome of one run. As in such a run, the shipments count only after a backup.
