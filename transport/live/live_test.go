@@ -205,6 +205,23 @@ func TestAnEndWithoutTimeForALastIncrementIsNoFailure(t *testing.T) {
 	})
 }
 
+func TestTheLastIncrementWaitsForTheLockOfAPrune(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		backup, refusals := s.o.Backup, atomic.Int32{}
+		s.o.Backup = func(ctx context.Context, had history.Boundary) error {
+			if refusals.Add(-1) >= 0 {
+				return fault.New(fault.Busy, "a prune has the lock")
+			}
+			return backup(ctx, had)
+		}
+		s.run()
+		s.until(s.target, "the first increment")
+		refusals.Store(2)
+		require.NoError(t, s.end())
+		require.Negative(t, refusals.Load(), "no increment was made")
+	})
+}
+
 func TestATransactionThatIsNotCommittedGoesNowhere(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
 		s.run()
