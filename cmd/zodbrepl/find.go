@@ -28,7 +28,7 @@ func findCommand() *app.Command {
 		Name:  "find",
 		Usage: "find items by id, title or file name, or the uses of a class",
 		Text: `Lists the items at or below PATH whose id, title or file name contains TEXT,
-whatever its case and accents, each with the command that gets it. TEXT has
+whatever its case and accents, and then the commands that get them. TEXT has
 no wildcards. It may also be a UID, or an address with resolveuid.
 
 Current content comes first, then Zope's tools, then the deleted items, also
@@ -100,9 +100,8 @@ func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	mayLackQuotes := isBareWord(cmp.Or(o.Arguments...))
 
 	var m inventory.Matches
-	p := newRowPrinter(out, o.NewProgress(out))
-	hints := newRestoreHints(out)
-	defer hints.end()
+	p := newRowPrinter(o, out)
+	defer p.printCommands()
 	o.HasOneAttempt = true // it could not take its rows back
 	err = o.look(ctx, p.progress, true, func(r browse.Request) (err error) {
 		m, err = inventory.Find(ctx, r, query, func(a *browse.Answer, some []inventory.Match) error {
@@ -112,7 +111,7 @@ func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
 				at := lostwork.LastMoment(item.Removal, item.LastTID)
 				some[i].RestoreCommand = o.restoreCommand(advisor, item.ScriptName, at, item.Origin)
 			}
-			return p.print(a, func(w io.Writer, users render.Users) { printMatches(w, some, users, hints) })
+			return p.print(a, func(w io.Writer, users render.Users) { printMatches(w, some, users, p) })
 		})
 		return err
 	})
@@ -130,7 +129,7 @@ func findText(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	return p.end(m, &m.Answer, matchSummary(m.Items))
 }
 
-func printMatches(w io.Writer, all []inventory.Match, users render.Users, hints *restoreHints) {
+func printMatches(w io.Writer, all []inventory.Match, users render.Users, p *rowPrinter) {
 	for _, m := range all {
 		name := cmp.Or(graph.Typable(m.Path), fmt.Sprintf("oid %#x", uint64(m.OID)))
 		plain.Fprintf(w, "%s (%s)\n", name, typeAndTitle(m.Item))
@@ -143,8 +142,7 @@ func printMatches(w io.Writer, all []inventory.Match, users render.Users, hints 
 		if m.IsDeleted {
 			plain.Fprintf(w, "  %s\n", deletionText(m, users))
 		}
-		plain.Fprintf(w, "  %s\n", m.Command)
-		hints.add(w, m.RestoreCommand)
+		p.addCommands(w, lostwork.MatchCommand(m, p.options.at != ""), m.Command, m.RestoreCommand)
 	}
 }
 
@@ -152,6 +150,9 @@ func deletionText(m inventory.Match, users render.Users) string {
 	text := "deleted"
 	if m.Folder != "" {
 		text += " with " + graph.Typable(m.Folder)
+	}
+	if _, isOID := graph.ParseMarkedOID(m.ScriptName); isOID && m.Folder != "" {
+		text += " (oid " + m.ScriptName + ")"
 	}
 	if m.Removal == nil {
 		return fmt.Sprintf("%s after %s; it is not known when or by whom", text, ui.LocalTIDTime(m.LastTID))

@@ -40,7 +40,9 @@ func TestTheCommandsThatFindPrintsGetTheirItems(t *testing.T) {
 	require.Regexp(t, `(?s)\n/docs/page \(Document .*the search goes on.*/ete.pdf \(Item\)\n  changed at .*\n`+
 		`  deleted with /.* by editor.*\n4 items found: 1 current, 3 deleted\n`, merged(t, "find ETE"))
 
-	commands := regexp.MustCompile(`(?m)^  zodbrepl .*`).FindAllString(shown, -1)
+	require.Equal(t, 1, strings.Count(s.run(0, "find ETE"), "zodbrepl dump "), "each kind of command is printed once")
+
+	commands := s.jsonCommands("find ETE", "find SCAN.txt /docs")
 	out, err := exec.Command("sh", "-ec", "cd out\n"+strings.Join(commands, "\n")).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	var written []string
@@ -59,11 +61,24 @@ func TestTheCommandsThatFindPrintsGetTheirItems(t *testing.T) {
 	var m inventory.Matches
 	require.NoError(t, json.Unmarshal(document, &m))
 	require.Len(t, m.Items, 1)
-	require.Equal(t, strings.TrimSpace(commands[0]), m.Items[0].Command)
+	require.Equal(t, commands[0], m.Items[0].Command)
 
 	earlier := s.g.LastTID().String()
 	s.store(graphtest.Item(pageOID))
 	require.Regexp(t, "zodbrepl dump --path /docs/page --at "+earlier, s.run(0, "find ete /docs --at "+earlier))
+}
+
+// jsonCommands returns the zodbrepl commands of the rows that some command lines print with --json.
+func (s *contentSite) jsonCommands(lines ...string) (commands []string) {
+	pattern := regexp.MustCompile(`"zodbrepl (\\.|[^"])*"`)
+	for _, line := range lines {
+		for _, quoted := range pattern.FindAllString(s.run(0, line+" --json"), -1) {
+			var command string
+			require.NoError(s.t, json.Unmarshal([]byte(quoted), &command))
+			commands = append(commands, command)
+		}
+	}
+	return commands
 }
 
 // merged returns both outputs of a command in the order in which it has written them.
@@ -80,7 +95,7 @@ func TestLsDeletedPrintsARemovalBeforeItReadsAnEarlierChain(t *testing.T) {
 	require.NoError(t, s.g.Pack(s.g.LastTID()))
 	s.store(graphtest.SmallTree(docsOID))
 
-	require.Regexp(t, `(?s)\n/docs/page .*reading the chain.*\n/docs/a.pdf .*\n2 removals found\n$`,
+	require.Regexp(t, `(?s)\n/docs/page .*reading the chain.*\n/docs/a.pdf .*\n2 removals found\nto export`,
 		merged(t, "ls --deleted"))
 }
 

@@ -1,11 +1,6 @@
 package main
 
 import (
-	"fmt"
-	"io"
-	"slices"
-	"strings"
-
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/sitescript"
@@ -13,24 +8,6 @@ import (
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/browse"
 )
-
-// maxRestoreHints is how many commands a pipe's reader gets on stderr.
-const maxRestoreHints = 10
-
-// restoreHints prints the commands that put deleted items back into Plone.
-//
-// A terminal shows each below its row. Other programs read the rows of a pipe, so its commands go to stderr.
-type restoreHints struct {
-	out        *ui.Console
-	isTerminal bool
-	isInRows   bool     // a row has a command
-	first      []string // the commands that were kept
-	hasMore    bool
-}
-
-func newRestoreHints(out *ui.Console) *restoreHints {
-	return &restoreHints{out: out, isTerminal: ui.IsTerminal(out.Stdout)}
-}
 
 // restoreCommand returns the command for an item of a browse.ScriptName, "" if that is empty.
 func (o *objectOptions) restoreCommand(a app.Advisor, name, at string, from browse.Origin) string {
@@ -50,48 +27,25 @@ func (o *objectOptions) restoreCommand(a app.Advisor, name, at string, from brow
 	return a.Complete(c).String()
 }
 
-// add prints a command below a row, or keeps it for end. The command may be empty.
-func (h *restoreHints) add(row io.Writer, command string) {
-	if command == "" || !h.isTerminal {
-		h.keep(command)
+// printScript prints the command of a script, and explains its placeholders. Other programs read the rows of a pipe,
+// so the command then goes to stderr.
+func printScript(out *ui.Console, purpose, command string, notes ...string) {
+	w := out.Stderr
+	if ui.IsTerminal(out.Stdout) {
+		w = out.Stdout
+	} else if out.LogFormat == "json" {
 		return
 	}
 
-	h.isInRows = true
-	plain.Fprintf(row, "  %s\n", command)
-}
-
-// keep leaves a command to end. The command may be empty.
-func (h *restoreHints) keep(command string) {
-	switch {
-	case command == "" || slices.Contains(h.first, command): // the items of one deleted folder have the same
-	case len(h.first) == maxRestoreHints:
-		h.hasMore = true
-	default:
-		h.first = append(h.first, command)
+	plain.Fprintf(w, "%s:\n  %s\n", purpose, command)
+	for _, note := range append(notes, sitescript.RestoreItem().Notes()...) {
+		plain.Fprintf(w, "  %s\n", note)
 	}
 }
 
-// end prints the commands that were kept, and explains their placeholders.
-func (h *restoreHints) end() {
-	if !h.isInRows && h.first == nil || h.out.LogFormat == "json" {
-		return
+// printRestore prints the command that puts deleted items back into Plone, unless it is empty.
+func printRestore(out *ui.Console, command string, notes ...string) {
+	if command != "" {
+		printScript(out, "to put a deleted item back into the running Plone", command, notes...)
 	}
-
-	var text strings.Builder
-	if h.isInRows {
-		fmt.Fprintln(&text, "restore_item.py puts an item back into the running Plone:")
-	} else {
-		fmt.Fprintln(&text, "to put an item back into the running Plone:")
-	}
-	for _, command := range h.first {
-		plain.Fprintf(&text, "  %s\n", command)
-	}
-	if h.hasMore {
-		fmt.Fprintln(&text, "  a terminal and --json show the commands of the other items too")
-	}
-	for _, note := range sitescript.RestoreItem().Notes() {
-		plain.Fprintf(&text, "  %s\n", note)
-	}
-	fmt.Fprint(h.out.Stderr, text.String())
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -68,8 +69,34 @@ func TestADeletedItemOfPloneHasTheCommandThatRestoresIt(t *testing.T) {
 
 	tty, shown := terminal(t)
 	require.Zero(t, run(strings.Fields("zodbrepl ls /Plone --deleted -f "+s.data), tty, &bytes.Buffer{}))
-	require.Regexp(t, `zodbrepl export --path /Plone/news .*\n  `+want, shown())
+	require.Regexp(t, `2 removals found(?s:.*)Plone:\r?\n  `+want, shown())
 	require.NotContains(t, merged(t, "export /Plone/plain -o plain.zexp"), "restore_item")
+}
+
+func TestTheFormsBelowAListAreCompletedFromItsRows(t *testing.T) {
+	s, before, _ := newPloneSite(t)
+	s.store(graphtest.Item(newsCopyOID, "portal_type", "Folder", "_plone.uuid", strings.Repeat("c", 32)),
+		graphtest.SmallTree(ploneTreeOID, "events", newsCopyOID, "welcome", pageOID))
+	s.store(graphtest.SmallTree(ploneTreeOID, "welcome", pageOID))
+	s.run(0, "backup")
+	require.NoError(t, s.g.Pack(s.g.LastTID()))
+	s.run(0, "backup")
+
+	for _, line := range []string{"ls /Plone --deleted", "ls /Plone --since " + before.String(),
+		"find n /Plone -r repo"} {
+		shown := merged(t, line)
+		require.Equal(t, 1, strings.Count(shown, "zodbrepl export "), shown)
+		require.Equal(t, 1, strings.Count(shown, "zconsole run"), shown)
+		require.Contains(t, shown, "restore_item.py PATH --at MOMENT", shown)
+
+		form := regexp.MustCompile(`(?m)^  zodbrepl (export .*)`).FindStringSubmatch(shown)[1]
+		rows := regexp.MustCompile(`(?m)^(/Plone/\w+) .*\n(?:  .*\n)+?  moment (.*)`).FindAllStringSubmatch(shown, -1)
+		require.Len(t, rows, 3, shown)
+		for _, row := range rows {
+			filled := strings.NewReplacer("PATH", row[1], "MOMENT", row[2], "FILE", t.TempDir()+"/a.zexp")
+			require.Contains(t, s.run(0, filled.Replace(form)), row[1])
+		}
+	}
 }
 
 func TestAnItemThatIsBackIsNotOfferedAgain(t *testing.T) {
@@ -80,7 +107,7 @@ func TestAnItemThatIsBackIsNotOfferedAgain(t *testing.T) {
 	for _, line := range []string{"ls /Plone --deleted", "ls /Plone --since " + before.String()} {
 		shown := merged(t, line)
 		require.NotRegexp(t, "restore_item|export --path /Plone/news", shown)
-		require.Contains(t, shown, "zodbrepl show --oid 0x10 ")
+		require.Contains(t, shown, "\n  oid 0x10\n")
 		require.Contains(t, shown, "export --path /Plone/plain --at", "it does not refer to its container")
 		require.NotContains(t, shown, "--cut-parents")
 	}

@@ -5,21 +5,31 @@ import (
 	"cmp"
 	"io"
 
+	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/browse"
 )
 
-// rowPrinter prints the rows of a search as they are found. JSON is one document, which end prints.
+// rowPrinter prints the rows of a search as they are found, and their commands below them. JSON is one document,
+// which end prints.
 type rowPrinter struct {
+	options  *objectOptions
 	out      *ui.Console
 	progress *ui.StepProgress
 	hasBegun bool
+
+	origin browse.Origin // of the answer
+	footer lostwork.Footer
+
+	restore         string // the command that puts the first deleted item back
+	hasOtherRestore bool   // another row needs a different one
 }
 
-func newRowPrinter(out *ui.Console, progress *ui.StepProgress) *rowPrinter {
-	return &rowPrinter{out: out, progress: progress}
+func newRowPrinter(o *objectOptions, out *ui.Console) *rowPrinter {
+	return &rowPrinter{options: o, out: out, progress: o.NewProgress(out)}
 }
 
 // print prints some rows, and before the first ones the moment of the answer.
@@ -32,6 +42,10 @@ func (p *rowPrinter) print(a *browse.Answer, rows func(io.Writer, render.Users))
 	users := render.NewUsers(a.Logins)
 	if !p.hasBegun {
 		render.PrintMoment(&text, a, users)
+		p.origin = a.Origin
+	}
+	if !p.hasBegun && p.options.at != "" {
+		p.footer.At = a.LastTID.String()
 	}
 	p.hasBegun = true
 	rows(&text, users)
@@ -39,6 +53,28 @@ func (p *rowPrinter) print(a *browse.Answer, rows func(io.Writer, render.Users))
 	p.progress.End()
 	_, err := text.WriteTo(p.out.ResultWriter())
 	return err
+}
+
+// addCommands ends a row, and keeps its commands for printCommands. restore may be empty.
+func (p *rowPrinter) addCommands(row io.Writer, c fault.Command, line, restore string) {
+	p.footer.Add(row, lostwork.RowCommand{Command: c, Line: line})
+	p.restore = cmp.Or(p.restore, restore)
+	p.hasOtherRestore = p.hasOtherRestore || restore != "" && restore != p.restore
+}
+
+// printCommands prints each kind of command of the printed rows once. The rows of a search that failed have them too.
+func (p *rowPrinter) printCommands() {
+	o, advisor := p.options, p.options.Advisor()
+	p.footer.Print(p.out.ResultWriter(), func(form fault.Command) string {
+		return o.suggestWithChains(advisor, form, p.origin)
+	})
+
+	if !p.hasOtherRestore {
+		printRestore(p.out, p.restore)
+		return
+	}
+	printRestore(p.out, o.restoreCommand(advisor, "PATH", "MOMENT", p.origin),
+		"repeat PATH --at MOMENT for further rows; for an item that was deleted with a folder, give that folder")
 }
 
 // end prints the summary and the notes, or the result as JSON. It returns the error of an incomplete answer.

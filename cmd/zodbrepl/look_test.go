@@ -94,7 +94,7 @@ func TestNamesStayTextAndTheirCommandsWork(t *testing.T) {
 		}
 	}
 	s.store(graphtest.SmallTree(docsOID))
-	commands := regexp.MustCompile(`(?m)^  zodbrepl export .*`).FindAllString(s.run(0, "ls --deleted"), -1)
+	commands := s.jsonCommands("ls --deleted")
 	out, err := exec.Command("sh", "-ec", "cd out\n"+strings.Join(commands, "\n")).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.Len(t, restoretest.FileNames(t, "out"), 8)

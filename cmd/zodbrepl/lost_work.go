@@ -29,6 +29,9 @@ type lostWork struct {
 	// source are the options with which a command reads the saved file; nil: it is not saved yet.
 	source   []any
 	isUndone bool
+	isOfLs   bool // the report is that of ls, so it does not refer to ls
+	// isWorklist puts the commands of each item below its row, so that they can all be run.
+	isWorklist bool
 }
 
 // findLostWork is lostwork.Find with a progress bar.
@@ -69,7 +72,7 @@ func (l *lostWork) summarise(source []any) string {
 	l.source = source
 	lostwork.AddCommands(l.Work, source)
 	var text strings.Builder
-	l.print(&text, len(l.Items))
+	lostWork{Work: l.Work, source: source, isUndone: l.isUndone, isWorklist: true}.print(&text, len(l.Items))
 	return text.String()
 }
 
@@ -84,7 +87,7 @@ func (l lostWork) print(w io.Writer, limit int) {
 	if l.IsPartial {
 		plain.Fprintf(w, "not all changed items could be named: %s\n", l.Problems[len(l.Problems)-1])
 	}
-	if l.source != nil && (l.IsPartial || len(l.Items) > limit) {
+	if l.source != nil && !l.isOfLs && (l.IsPartial || len(l.Items) > limit) {
 		plain.Fprintf(w, "to list all items: %s\n", fault.Run("ls", l.source...))
 	}
 }
@@ -96,19 +99,26 @@ func (l lostWork) printItems(w io.Writer, limit int) {
 	}
 	plain.Fprintf(w, "%s transactions changed %s (not counting comments, portlets and most settings)\n", which,
 		fault.Count(len(items), "item"))
-	printChangedItems(w, items[:min(len(items), limit)], render.NewUsers(l.Logins))
+
+	var footer lostwork.Footer
+	for _, it := range items[:min(len(items), limit)] {
+		printChangedItem(w, it, render.NewUsers(l.Logins))
+		if l.isWorklist {
+			for _, command := range it.Commands {
+				plain.Fprintf(w, "  %s\n", command)
+			}
+		} else if l.source != nil {
+			footer.Add(w, lostwork.CommandsFor(it, l.source)...)
+		}
+	}
 	if more := len(items) - limit; more > 0 {
 		plain.Fprintf(w, "and %s\n", fault.Count(more, "more item"))
 	}
+	footer.Print(w, func(form fault.Command) string { return form.With(l.source...).String() })
 }
 
-func printChangedItems(w io.Writer, items []period.ChangedItem, users render.Users) {
-	for _, it := range items {
-		plain.Fprintf(w, "%s (%s)\n  %s\n", graph.Typable(it.Path), typeAndTitle(it.Item), itemChangeText(it, users))
-		for _, command := range it.Commands {
-			plain.Fprintf(w, "  %s\n", command)
-		}
-	}
+func printChangedItem(w io.Writer, it period.ChangedItem, users render.Users) {
+	plain.Fprintf(w, "%s (%s)\n  %s\n", graph.Typable(it.Path), typeAndTitle(it.Item), itemChangeText(it, users))
 }
 
 func itemChangeText(it period.ChangedItem, users render.Users) string {

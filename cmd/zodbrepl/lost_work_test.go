@@ -76,10 +76,11 @@ func itemCommands(report string) []string {
 	return regexp.MustCompile(`(?m)^  zodbrepl .*`).FindAllString(report, -1)
 }
 
-// requireWork runs the commands of a report in a shell.
-func (s *failedSite) requireWork(report string) {
+// requireWork runs the commands of all items in a shell.
+func (s *failedSite) requireWork(commands []string) {
 	s.t.Helper()
-	shell := exec.Command("sh", "-ec", strings.Join(itemCommands(report), "\n"))
+	report := strings.Join(commands, "\n")
+	shell := exec.Command("sh", "-ec", report)
 	shell.Dir = s.t.TempDir()
 	out, err := shell.CombinedOutput()
 	require.NoError(s.t, err, "%s\n%s", report, out)
@@ -113,19 +114,21 @@ func TestTheCommandsOfARejoinGetTheLostWorkOutAlsoAfterAPack(t *testing.T) {
 
 			report, saved := s.rejoin(c.options)
 			listing := string(s.read(saved + ".txt"))
-			require.Equal(t, itemCommands(report), itemCommands(listing))
 			for _, text := range []string{plan, report, listing, s.run(0, "ls -f "+saved)} {
 				require.Regexp(t, `/docs/a.pdf \(Item "Contract"\)\n  changed by editor.*: title\n`, text)
 				require.Regexp(t, `/docs/page \(Item "A page"\)\n  deleted by editor`, text)
 				require.NotRegexp(t, "\x1b|\n50", text)
 			}
 			s.run(0, "watch --once "+c.options)
-			s.requireWork(report)
+			require.Len(t, itemCommands(report), 2, "one form for dump, and one for export")
+			require.Contains(t, report, "zodbrepl dump --path PATH -o FILE -f ")
+			commands := itemCommands(listing)
+			s.requireWork(commands)
 
 			s.goOn(true)
 			s.run(0, "watch --once "+c.options)
 			require.NoError(t, os.RemoveAll(s.blobs))
-			s.requireWork(report)
+			s.requireWork(commands)
 			require.Contains(t, s.run(0, "show /docs/a.pdf -f "+saved), "Contract")
 
 			s.run(0, "prune -r READ --keep-last 1")
@@ -168,9 +171,9 @@ func TestTheLostWorkIsReadFromAWholeSavedFile(t *testing.T) {
 
 	s.run(0, "watch --once")
 	require.NoError(t, os.Remove(filepath.Join(s.blobs, filestorage.Bushy.Path(s.upload.OID, s.upload.TID))))
-	commands := ""
+	var commands []string
 	for _, it := range d.Lost.Items {
-		commands += "\n  " + strings.Join(it.Commands, "\n  ")
+		commands = append(commands, it.Commands...)
 	}
 	s.requireWork(commands)
 }
@@ -184,7 +187,7 @@ func TestARejoinDoesNotWaitForTheNamesOfItems(t *testing.T) {
 	report, saved := s.rejoin("")
 	require.Contains(t, report, "could be named: the search was ended")
 	again := regexp.MustCompile(`to list all items: zodbrepl (.*)`).FindStringSubmatch(report)[1]
-	s.requireWork(s.run(0, again))
+	s.requireWork(s.jsonCommands(again))
 
 	damaged := strings.Replace(string(s.read(saved)), "Contract", "Contrast", 1)
 	require.NoError(t, os.WriteFile("copy", []byte(damaged), 0o600))

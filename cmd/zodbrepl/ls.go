@@ -33,10 +33,10 @@ moment and up to --at, with their users. PATH selects those that are or were
 below it. Comments, portlets, catalogs and most settings do not count. For
 the time before the last pack, it reads the earlier chains of all copies.
 
---deleted lists what was removed anywhere below the folder, the last first,
-each with the command that exports it, and the one that puts it back into
-Plone; in a pipe, that one goes to stderr. It reads the earlier chains of all
-copies for the time before the last pack; --since ends that search.
+--deleted lists what was removed anywhere below the folder, the last first.
+Below the list are the commands that export an item and put it back into
+Plone; in a pipe, the latter goes to stderr. It reads the earlier chains of
+all copies for the time before the last pack; --since ends that search.
 
 For a file that rejoin has saved, and without PATH, ls also lists the items
 that the lost transactions changed, with the commands that get them out.`,
@@ -90,10 +90,12 @@ func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
 		return err
 	}
 
+	lost := lostWork{Work: l.Lost, isOfLs: true}
 	if l.Lost != nil {
-		lostwork.AddCommands(l.Lost, o.fileOptions(l.Data))
+		lost.source = o.fileOptions(l.Data)
+		lostwork.AddCommands(l.Lost, lost.source)
 	}
-	return cmp.Or(items.end(l), l.Err())
+	return cmp.Or(items.end(l, lost), l.Err())
 }
 
 // itemPrinter prints a listing in parts: a BTree may have millions of items.
@@ -127,7 +129,7 @@ func (p *itemPrinter) print(a *browse.Answer, items []browse.Item) error {
 	return t.Flush()
 }
 
-func (p *itemPrinter) end(l lsDocument) error {
+func (p *itemPrinter) end(l lsDocument, lost lostWork) error {
 	if p.out.JSON {
 		return p.document.End(l)
 	}
@@ -135,7 +137,7 @@ func (p *itemPrinter) end(l lsDocument) error {
 		fmt.Fprintln(w, fault.Count(p.count, "item"))
 		if l.Lost != nil {
 			fmt.Fprintln(w)
-			lostWork{Work: l.Lost}.print(w, len(l.Lost.Items))
+			lost.print(w, len(l.Lost.Items))
 		}
 		render.PrintCaveats(w, &l.Answer)
 	})

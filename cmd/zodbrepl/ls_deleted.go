@@ -28,15 +28,14 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 
 	var l inventory.Removals
 	printed := 0
-	p := newRowPrinter(out, o.NewProgress(out))
-	hints := newRestoreHints(out)
-	defer hints.end()
+	p := newRowPrinter(o, out)
+	defer p.printCommands()
 	o.HasOneAttempt = true // it would go on past a damaged file
 	err := o.look(ctx, p.progress, true, func(r browse.Request) (err error) {
 		l, err = inventory.Removed(ctx, r, func(a *browse.Answer, some []inventory.Removal) error {
 			return p.print(a, func(w io.Writer, users render.Users) {
 				addCommands(some)
-				printRemovals(w, some, users, hints)
+				printRemovals(w, some, users, p)
 				printed += len(some)
 			})
 		})
@@ -53,22 +52,21 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	return p.end(document, &l.Answer, fault.Count(printed, "removal")+" found")
 }
 
-func printRemovals(w io.Writer, all []inventory.Removal, users render.Users, hints *restoreHints) {
+func printRemovals(w io.Writer, all []inventory.Removal, users render.Users, p *rowPrinter) {
 	for _, r := range all {
 		plain.Fprintf(w, "%s (%s)\n", graph.Typable(cmp.Or(r.Path, r.Name)), typeAndTitle(r.Item))
 		switch {
 		case r.IsMoved && r.PresentOID != r.OID && r.By.TID != 0:
-			plain.Fprintf(w, "  removed at %s, and restored since; to find it:\n", users.Change(r.By))
+			plain.Fprintf(w, "  removed at %s, and restored since\n", users.Change(r.By))
 		case r.IsMoved && r.PresentOID != r.OID:
-			plain.Fprintf(w, "  removed after %s, and restored since; to find it:\n", ui.LocalTIDTime(r.LastTID))
+			plain.Fprintf(w, "  removed after %s, and restored since\n", ui.LocalTIDTime(r.LastTID))
 		case r.IsMoved:
-			plain.Fprintf(w, "  left this folder at %s, and still exists; to find it:\n", users.Change(r.By))
+			plain.Fprintf(w, "  left this folder at %s, and still exists\n", users.Change(r.By))
 		case r.By.TID == 0:
 			plain.Fprintf(w, "  removed after %s; it is not known when or by whom\n", ui.LocalTIDTime(r.LastTID))
 		default:
 			plain.Fprintf(w, "  removed at %s\n", users.Change(r.By))
 		}
-		plain.Fprintf(w, "  %s\n", r.Command)
-		hints.add(w, r.RestoreCommand)
+		p.addCommands(w, lostwork.RemovalCommand(r), r.Command, r.RestoreCommand)
 	}
 }

@@ -18,9 +18,8 @@ import (
 
 // listChanges is ls --since without --deleted.
 func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
-	p := newRowPrinter(out, o.NewProgress(out))
-	hints := newRestoreHints(out)
-	defer hints.end()
+	p := newRowPrinter(o, out)
+	defer p.printCommands()
 	printRows := func(l *period.Listing, rows []period.ChangedItem) error {
 		isFirst := !p.hasBegun
 		return p.print(&l.Answer, func(w io.Writer, users render.Users) {
@@ -28,10 +27,9 @@ func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
 				printPeriod(w, l)
 			}
 			o.addChangeCommands(l, rows)
-			shown := withEditsOfMoved(rows)
-			for i, it := range shown {
-				printChangedItems(w, shown[i:i+1], users)
-				hints.add(w, it.RestoreCommand)
+			for _, it := range withEditsOfMoved(rows) {
+				printChangedItem(w, it, users)
+				p.addCommands(w, lostwork.ChangeCommand(l, it, o.at != ""), it.Commands[0], it.RestoreCommand)
 			}
 		})
 	}
@@ -95,25 +93,15 @@ func printPeriod(w io.Writer, l *period.Listing) {
 func (o *objectOptions) addChangeCommands(l *period.Listing, rows []period.ChangedItem) {
 	advisor := o.Advisor()
 	for i, it := range rows {
-		if it.Kind == browse.Deleted && it.BackAs == 0 {
-			at := lostwork.LastMoment(it.LastChange, it.LastTID)
-			export := lostwork.ExportCommand(it.Item, it.HadPath, it.HasParent, at)
-			rows[i].Commands = []string{o.suggest(advisor, export, it.From)}
-			rows[i].RestoreCommand = o.restoreCommand(advisor, it.ScriptName, at, it.From)
+		c := lostwork.ChangeCommand(l, it, o.at != "")
+		if !it.IsGone() {
+			rows[i].Commands = []string{o.suggestWithChains(advisor, c, l.Origin)}
 			continue
 		}
 
-		show := fault.Run("show", lostwork.LastStateOptions(it)...)
-		if it.BackAs != 0 {
-			show = fault.Run("show", lostwork.ItemOptions(browse.Item{OID: it.BackAs}, false)...)
-		}
-		if it.Kind == browse.Changed || it.Kind == browse.Unknown || it.Changed != nil {
-			show = show.With("--history", "--diff", "--since", l.After.String())
-		}
-		if o.at != "" {
-			show = show.With("--at", l.LastTID.String())
-		}
-		rows[i].Commands = []string{o.suggestWithChains(advisor, show, l.Origin)}
+		at := lostwork.LastMoment(it.LastChange, it.LastTID)
+		rows[i].Commands = []string{o.suggest(advisor, c, it.From)}
+		rows[i].RestoreCommand = o.restoreCommand(advisor, it.ScriptName, at, it.From)
 	}
 }
 

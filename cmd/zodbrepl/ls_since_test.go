@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"os/exec"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -29,9 +28,9 @@ func TestTheChangesOfAPeriodHaveCommandsThatWork(t *testing.T) {
 	text := s.run(0, "ls --since "+first)
 	require.NotContains(t, text, "\x1b")
 	require.Regexp(t, `(?s)changes from .*\n  created by .*\n/docs/a.pdf .*\n  deleted by .*`+
-		`\n/docs/page \(Item "Second"\)\n  changed by .*: title\n.*\n3 items changed \(not counting comments`, text)
+		`\n/docs/page \(Item "Second"\)\n  changed by .*: title\n3 items changed \(not counting comments`, text)
 
-	commands := regexp.MustCompile(`(?m)^  zodbrepl .*`).FindAllString(text, -1)
+	commands := itemCommands(text)
 	require.Len(t, commands, 3)
 	out, err := exec.Command("sh", "-ec", "cd out\n"+strings.Join(commands, "\n")).CombinedOutput()
 	require.NoError(t, err, "%s", out)

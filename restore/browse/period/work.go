@@ -46,6 +46,9 @@ type ChangedItem struct {
 	isRestorable bool
 }
 
+// IsGone reports whether the item was deleted, and no copy of it has come back.
+func (it ChangedItem) IsGone() bool { return it.Kind == browse.Deleted && it.BackAs == 0 }
+
 // Limits of a Work.
 const (
 	maxChangedItems = 100_000

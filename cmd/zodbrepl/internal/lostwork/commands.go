@@ -55,6 +55,14 @@ func exportOf(it period.ChangedItem) fault.Command {
 	return fault.Run("export", LastStateOptions(it)...).With("--cut-parents", "-o", ExportName(it.Item))
 }
 
+// CommandsFor returns the commands that get an item out of a saved file. source are the options that read the file.
+func CommandsFor(it period.ChangedItem, source []any) (all []RowCommand) {
+	for _, c := range commandsFor(it) {
+		all = append(all, RowCommand{Command: c, Line: c.With(source...).String()})
+	}
+	return all
+}
+
 func commandsFor(it period.ChangedItem) (all []fault.Command) {
 	which := LastStateOptions(it)
 	for _, f := range it.Files {
@@ -71,11 +79,11 @@ func commandsFor(it period.ChangedItem) (all []fault.Command) {
 	return append(all, exportOf(it))
 }
 
-// AddCommands gives each item the commands that get it out of a saved file. source are the options that read the file.
+// AddCommands gives each item the lines of CommandsFor.
 func AddCommands(work *period.Work, source []any) {
 	for i, it := range work.Items {
-		for _, c := range commandsFor(it) {
-			work.Items[i].Commands = append(work.Items[i].Commands, c.With(source...).String())
+		for _, c := range CommandsFor(it, source) {
+			work.Items[i].Commands = append(work.Items[i].Commands, c.Line)
 		}
 	}
 }

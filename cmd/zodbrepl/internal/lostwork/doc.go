@@ -1,5 +1,5 @@
 // Package lostwork finds the items that a rollback or a failover gives up, and suggests the commands that get an
-// earlier state of an item back.
+// earlier state of an item back. A [Footer] prints such commands once, below a list.
 //
 //	work := lostwork.Find(ctx, request, "Data.fs", lastKept)
 //	lostwork.AddCommands(work, []any{"-f", saved})

@@ -10,6 +10,7 @@ import (
 	"zodbrepl/restore/browse"
 	"zodbrepl/restore/browse/inventory"
 	"zodbrepl/restore/browse/itemhistory"
+	"zodbrepl/restore/browse/period"
 	"zodbrepl/restore/browse/statediff"
 )
 
@@ -40,6 +41,26 @@ func RemovalCommand(r inventory.Removal) fault.Command {
 		return fault.Run("show", ItemOptions(browse.Item{OID: r.PresentOID}, false)...).With("--referrers")
 	}
 	return ExportCommand(r.Item, r.HadPath, r.HasParent, LastMoment(&r.By, r.LastTID))
+}
+
+// ChangeCommand returns the command that exports a deleted item of a period, or shows another item or its changes.
+// hasMoment: the period ends at --at.
+func ChangeCommand(l *period.Listing, it period.ChangedItem, hasMoment bool) fault.Command {
+	if it.IsGone() {
+		return ExportCommand(it.Item, it.HadPath, it.HasParent, LastMoment(it.LastChange, it.LastTID))
+	}
+
+	show := fault.Run("show", LastStateOptions(it)...)
+	if it.BackAs != 0 {
+		show = fault.Run("show", ItemOptions(browse.Item{OID: it.BackAs}, false)...)
+	}
+	if it.Kind == browse.Changed || it.Kind == browse.Unknown || it.Changed != nil {
+		show = show.With("--history", "--diff", "--since", l.After.String())
+	}
+	if hasMoment {
+		show = show.With("--at", l.LastTID.String())
+	}
+	return show
 }
 
 // FieldCommand returns the command that writes one version of a field. The item may have had another path then.
