@@ -1,7 +1,7 @@
-"""Puts deleted items back into a running Plone, in one transaction. See docs/export.md, or run it with --help.
+"""Puts deleted items back into a running Plone, or undoes edits there. See docs/export.md, or run it with --help.
 
     zconsole run etc/zope.conf restore_item.py /Plone/news --at before:TID
-    bin/instance run restore_item.py /Plone/news --at before:TID
+    bin/instance run restore_item.py /Plone --revert --at before:TID --user NAME
 """
 
 import os

@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import copy
 import json
 import logging
 import os
@@ -25,6 +26,8 @@ from zope.globalrequest import setRequest
 from zope.traversing.interfaces import BeforeTraverseEvent
 from Zope2.Startup.run import make_wsgi_app
 from ZPublisher.httpexceptions import HTTPExceptionHandler
+
+ADMIN = "admin:secret"
 
 ZEO_CONF = """
 <zeo>
@@ -58,6 +61,12 @@ clienthome {home}
 """
 
 
+class Refused(AssertionError):
+    def __init__(self, message, status):
+        super().__init__(message)
+        self.status = status
+
+
 class RunningSite:
     def __init__(self, is_volto, cleanup):
         logging.disable(logging.WARNING)
@@ -75,13 +84,29 @@ class RunningSite:
 
         application = HTTPExceptionHandler(make_wsgi_app({}, str(self.conf)))
         cleanup(Zope2.DB.close)
-        self.add_site(is_volto)
+        self.name = "Plone"
+        self.is_volto = is_volto
+        with self.opened() as app:
+            app.acl_users.userFolderAddUser("admin", "secret", ["Manager"], [])
+            transaction.commit()
+        self.add_site()
 
-        server = waitress.create_server(application, host="127.0.0.1", port=0, threads=1)
+        server = waitress.create_server(application, host="127.0.0.1", port=0, threads=2)
         threading.Thread(target=server.run, daemon=True).start()
-        self.url = f"http://127.0.0.1:{server.effective_port}/Plone"
+        self.port = server.effective_port
 
-    def add_site(self, is_volto):
+    @property
+    def url(self):
+        return f"http://127.0.0.1:{self.port}/{self.name}"
+
+    def another(self, name):
+        """Returns a new site in the same Zope."""
+        other = copy.copy(self)
+        other.name = name
+        other.add_site()
+        return other
+
+    def add_site(self):
         from importlib.util import find_spec
 
         from Products.CMFPlone.factory import addPloneSite
@@ -90,13 +115,12 @@ class RunningSite:
         self.has_iterate = find_spec("plone.app.iterate") is not None
         if self.has_iterate:
             profiles.append("plone.app.iterate:default")
-        if is_volto:
+        if self.is_volto:
             profiles.append("plone.volto:default")
 
         with self.opened() as app:
-            app.acl_users.userFolderAddUser("admin", "secret", ["Manager"], [])
             newSecurityManager(None, app.acl_users.getUser("admin").__of__(app.acl_users))
-            addPloneSite(app, "Plone", extension_ids=profiles)
+            addPloneSite(app, self.name, extension_ids=profiles)
             transaction.commit()
 
     @contextlib.contextmanager
@@ -120,20 +144,26 @@ class RunningSite:
         """Yields the site as its Manager has it. Nothing is committed unless the caller does it."""
         with self.opened() as app:
             newSecurityManager(None, app.acl_users.getUser("admin").__of__(app.acl_users))
-            setSite(app.Plone)
-            notify(BeforeTraverseEvent(app.Plone, app.REQUEST))
-            yield app.Plone
+            setSite(app[self.name])
+            notify(BeforeTraverseEvent(app[self.name], app.REQUEST))
+            yield app[self.name]
 
     def last_tid(self):
         with self.opened():
             return Zope2.DB.lastTransaction().hex()
 
-    def request(self, method, path, body=None, accept="application/json"):
-        headers = {
-            "Accept": accept,
-            "Content-Type": "application/json",
-            "Authorization": "Basic " + base64.b64encode(b"admin:secret").decode(),
-        }
+    def status(self, path, by=None):
+        """Returns the HTTP status of a GET, by default for a visitor."""
+        try:
+            self.request("GET", path, by=by)
+        except Refused as error:
+            return error.status
+        return 200
+
+    def request(self, method, path, body=None, accept="application/json", by=ADMIN):
+        headers = {"Accept": accept, "Content-Type": "application/json"}
+        if by:
+            headers["Authorization"] = "Basic " + base64.b64encode(by.encode()).decode()
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.url + path, data, headers, method=method)
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -141,7 +171,7 @@ class RunningSite:
             with opener.open(request) as response:
                 content = response.read()
         except urllib.error.HTTPError as error:
-            raise AssertionError(f"{method} {path}: {error.code} {error.read()[:3000]}") from None
+            raise Refused(f"{method} {path}: {error.code} {error.read()[:3000]}", error.code) from None
         return json.loads(content) if content and accept == "application/json" else content
 
     def run(self, *command, check=True):

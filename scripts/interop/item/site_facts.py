@@ -10,8 +10,9 @@ OF_A_NEIGHBOUR = ("modified", "versions", "catalog")
 
 
 def digest(item):
-    files = [getattr(aq_base(item), name, None) for name in ("file", "image")]
-    return [hashlib.sha256(file.data).hexdigest() for file in files if file is not None]
+    item._p_activate()
+    files = [vars(aq_base(item)).get(name) for name in ("file", "image")]
+    return [hashlib.sha256(file.data).hexdigest() for file in files if hasattr(file, "filename")]
 
 
 def relations(item):

@@ -34,7 +34,7 @@ POLL_SECONDS = 0.05
 MAX_SOCKET_PARENT = 60
 USAGE = 2
 
-# The options that go to zodbrepl serve as they are.
+# The options that go to zodbrepl as they are.
 PASSED_ON = ("config", "storage", "repository", "key", "ssh-command", "node-name")
 
 
@@ -124,30 +124,55 @@ def parse_address(text: str, option: str) -> str | tuple[str, int]:
 def _own_server(arguments: argparse.Namespace, at: str) -> Iterator[tuple[Any, str, str]]:
     """Starts zodbrepl serve. Yields its address, the storage's name there, and a scratch directory."""
     program = _find_program(arguments.zodbrepl)
-    settings = _read_settings(program, arguments)
 
     # Only this user can enter these directories: whoever can connect can read the whole database.
-    scratch = _make_directory(arguments.scratch or settings.get("scratch", "/var/tmp"))
+    scratch = _make_scratch(program, arguments)
     sockets = scratch if len(os.fsencode(scratch)) <= MAX_SOCKET_PARENT else _make_directory("/tmp")
     address = os.path.join(sockets, "zeo")
 
     command = [program, "serve", f"--zeo={address}", f"--at={at}", f"--scratch={scratch}", "--log-level=warn"]
     # The configuration's values of these settings are meant for the clients of a standby.
     command += ["--zeo-storage=1", "--zeo-cert=", "--zeo-key=", "--zeo-clients="]
-    for option in PASSED_ON:
-        value = getattr(arguments, option.replace("-", "_"))
-        if value is not None:
-            command.append(f"--{option}={value}")
+    command += _passed_on(arguments)
 
     print(f"reading the state at {at} from the backups", file=sys.stderr, flush=True)
     with _kept([scratch, sockets], command) as keeper:
         while not _accepts(address):
             if keeper.poll() is not None:
-                # The server's other exit codes have other meanings in a script: 6 says that it has stored something.
-                code = USAGE if keeper.returncode == USAGE else 1
-                raise Error(f"cannot open the state at {at}: zodbrepl serve has exited", code)
+                raise Error(f"cannot open the state at {at}: zodbrepl serve has exited", _exit_code(keeper.returncode))
             time.sleep(POLL_SECONDS)
         yield address, "1", scratch
+
+
+def _exit_code(of_zodbrepl: int) -> int:
+    """zodbrepl's other exit codes have other meanings in a script: 6 says that it has stored something."""
+    return USAGE if of_zodbrepl == USAGE else 1
+
+
+def _passed_on(arguments: argparse.Namespace) -> list[str]:
+    values = {option: getattr(arguments, option.replace("-", "_")) for option in PASSED_ON}
+    return [f"--{option}={value}" for option, value in values.items() if value is not None]
+
+
+def ask(arguments: argparse.Namespace, words: list[str]) -> Any:
+    """Returns the JSON of a command of zodbrepl about the backups. zodbrepl prints its own errors."""
+    command = [_find_program(arguments.zodbrepl), *words, "--json", "--log-level=error", *_passed_on(arguments)]
+    done = subprocess.run(command, stdout=subprocess.PIPE, close_fds=False)
+    if done.returncode:
+        raise Error(f"cannot read the backups: zodbrepl {words[0]} has failed", _exit_code(done.returncode))
+    return json.loads(done.stdout)
+
+
+@contextlib.contextmanager
+def scratch_directory(arguments: argparse.Namespace) -> Iterator[str]:
+    scratch = _make_scratch(_find_program(arguments.zodbrepl), arguments)
+    with _kept([scratch], []):
+        yield scratch
+
+
+def _make_scratch(program: str, arguments: argparse.Namespace) -> str:
+    settings = _read_settings(program, arguments)
+    return _make_directory(arguments.scratch or settings.get("scratch", "/var/tmp"))
 
 
 def _find_program(given: str | None) -> str:

@@ -1,42 +1,44 @@
-"""The command line of restore_item.py: its options, its one commit, its output and its exit codes."""
+"""The command line of restore_item.py: its options, its output and its exit codes."""
 
 from __future__ import annotations
 
 import argparse
 import contextlib
-import random
+import itertools
 import sys
-import time
 import traceback
+from collections.abc import Iterator
 from typing import Any
 
 import transaction
-from AccessControl.SecurityManagement import newSecurityManager
-from AccessControl.users import system
-from Acquisition import aq_base
-from Testing.makerequest import makerequest
 from ZODB.POSException import ConflictError
-from zope.globalrequest import setRequest
 
-from . import earlier, item_restore, item_source
+from . import earlier, item_restore, item_session, item_source, item_tree
 from .earlier import Error
 from .item_job import Report
+from .item_session import say
+from .item_shared import SiteObjects
+from .revert_batches import LEFT, NOT_REVERTED, RESTORED, REVERTED
+from .revert_run import Revert
 
-FAILURE = 1
 INCOMPLETE = 6
-BUSY = 75
-ATTEMPTS = 5
 
 DESCRIPTION = """\
 Puts deleted items back into the running Plone, as they were at an earlier
 moment, in one transaction. It changes nothing if a path or a UID is taken.
-It reads the site's own history if that has the transaction of --at, and
-otherwise the backups. zodbrepl ls --deleted prints the command for an item.
+
+With --revert, the items at or below a path get the fields of that moment, as
+a new edit, and the deleted ones come back. New items, moves, review states
+and sharing stay as they are, and are listed.
+
+It reads the site's own history if that has the moment, and otherwise the
+backups. zodbrepl ls --deleted and ls --since print the command.
 """
 
 EPILOG = """\
-exit codes: 0 restored; 6 restored, except for what the output names.
-Nothing was restored after 1 (failure), 2 (usage) and 75 (too many conflicts).
+exit codes: 0 done; 6 done, except for what the output names; 1 failure;
+2 usage; 75 too many conflicts. After the last three nothing was restored, but
+--revert keeps the items that it has printed: run it again for the others.
 """
 
 
@@ -56,7 +58,9 @@ def parse(words: list[str]) -> argparse.Namespace:
         metavar="MOMENT",
         help="before:TID of the deletion, or another moment that zodbrepl accepts; once, or once for each item",
     )
-    add("-n", "--dry-run", action="store_true", help="do everything except the commit")
+    add("--revert", action="store_true", help="undo the edits and deletions since the moment, at or below ITEM")
+    add("--user", metavar="NAME", help="with --revert: undo only the changes of this login or user id")
+    add("-n", "--dry-run", action="store_true", help="print what would be done, and change nothing")
     earlier.add_arguments(parser)
     arguments = parser.parse_intermixed_args(words)
 
@@ -65,7 +69,14 @@ def parse(words: list[str]) -> argparse.Namespace:
     if not arguments.server and not arguments.at:
         parser.error("--at is required; zodbrepl ls --deleted shows it for each deleted item")
 
+    if arguments.user is not None and not (arguments.revert and arguments.user.strip()):
+        parser.error("--user needs a name, and --revert")
+
     moments = arguments.at or [""]
+    if not arguments.server and not all(map(str.strip, moments)):
+        parser.error("--at is empty")
+    if arguments.revert and len(moments) > 1:
+        parser.error("--revert takes one --at")
     if len(moments) not in (1, len(arguments.items)):
         parser.error("give --at once, or once for each item")
     arguments.at = moments * len(arguments.items) if len(moments) == 1 else moments
@@ -74,93 +85,85 @@ def parse(words: list[str]) -> argparse.Namespace:
 
 def main(app: Any, words: list[str]) -> int:
     arguments = parse(words)
-    app = as_manager(app)
     try:
-        with contextlib.ExitStack() as opened:
-            sources = item_source.open_all(app, arguments, opened)
-            try:
-                report = restore_with_retries(app, sources, arguments.dry_run)
-            finally:
-                transaction.abort()
+        item_source.require_names(arguments.items)
+        item_session.refuse_root(app)
+        with contextlib.ExitStack() as opened, _reporting_failures():
+            opened.callback(transaction.abort)
+            is_complete = (revert if arguments.revert else restore)(app, arguments, opened)
     except Error as error:
         print(f"restore_item.py: {error}", file=sys.stderr)
-        if not isinstance(error, UnknownOutcome):
+        if not isinstance(error, item_session.SiteMayBeChanged):
             print("nothing was changed", file=sys.stderr)
         return error.exit_code
 
-    print_report(report, arguments.dry_run)
-    return INCOMPLETE if report.missing else 0
+    if arguments.dry_run:
+        print("dry run: nothing was changed")
+    return 0 if is_complete else INCOMPLETE
 
 
-def as_manager(app: Any) -> Any:
-    """Returns the root with a request and with all permissions, whatever options the runner had."""
-    app = makerequest(aq_base(app))
-    app.REQUEST["PARENTS"] = [app]
-    setRequest(app.REQUEST)
-    newSecurityManager(None, system)
-    return app
-
-
-class UnknownOutcome(Error):
-    """The server may have stored the transaction."""
-
-
-def restore_with_retries(app: Any, sources: list[item_source.Source], dry_run: bool) -> Report:
-    for attempt in range(ATTEMPTS):
-        transaction.abort()
-        if attempt:
-            print("a conflict with another commit; starting again", file=sys.stderr, flush=True)
-            time.sleep(random.uniform(0, attempt))
-
-        with contextlib.suppress(ConflictError):
-            report = prepare(app, sources)
-            if not dry_run:
-                commit(sources)
-            return report
-
-    raise Error(f"each of {ATTEMPTS} attempts had a conflict\n  next: run this again when the site is less busy", BUSY)
-
-
-def prepare(app: Any, sources: list[item_source.Source]) -> Report:
-    transaction.begin()
+@contextlib.contextmanager
+def _reporting_failures() -> Iterator[None]:
+    """Turns an unforeseen exception into an Error, after it has printed the traceback."""
     try:
-        return item_restore.restore(app, sources)
-    except (Error, ConflictError):
+        yield
+    except Error:
         raise
     except Exception as error:
         traceback.print_exc()
-        raise Error(f"cannot restore the items: {error!r}", FAILURE) from error
+        raise Error(f"cannot go on: {error!r}") from error
 
 
-def commit(sources: list[item_source.Source]) -> None:
-    current = transaction.get()
-    current.user = "restore_item.py"
-    # A description has at most 65,535 bytes.
-    current.note(("Restore " + ", ".join(source.path for source in sources))[:10_000])
-    try:
-        current.commit()
-    except ConflictError:
-        raise
-    except Exception as error:
-        raise UnknownOutcome(
-            f"the commit failed: {error!r}\n  next: run this again; it says so if the items were stored all the same"
-        ) from error
+def restore(app: Any, arguments: argparse.Namespace, opened: contextlib.ExitStack) -> bool:
+    """Returns whether nothing was left out."""
+    sources = item_source.open_all(app, arguments, opened)
+    site_path = item_source.only_site({item_tree.path_of(source.site) for source in sources})
+    site_objects = SiteObjects(item_session.enter_site(app, site_path))
+
+    for failures in itertools.count(1):
+        transaction.begin()
+        with contextlib.suppress(ConflictError):
+            report = item_restore.restore(item_session.enter_site(app, site_path), sources, site_objects)
+            if not arguments.dry_run:
+                item_session.commit("Restore " + ", ".join(source.path for source in sources))
+            break
+
+        item_session.wait_after_conflict(failures)
+        print("a conflict with another commit; starting again", file=sys.stderr, flush=True)
+
+    _print_report(report, "would restore" if arguments.dry_run else "restored")
+    return not report.missing
 
 
-def print_report(report: Report, dry_run: bool) -> None:
-    verb = "would restore" if dry_run else "restored"
+def _print_report(report: Report, verb: str) -> None:
     for line in report.restored:
-        print(printable(f"{verb} {line}"))
+        say(f"{verb} {line}")
     if report.counts:
-        print(", ".join(f"{name}: {count}" for name, count in report.counts.items()))
+        say(", ".join(f"{name}: {count}" for name, count in report.counts.items()))
     for line in report.notes:
-        print(printable(f"note: {line}"))
+        say(f"note: {line}")
     for line in report.missing:
-        print(printable(f"not restored: {line}"))
-    if dry_run:
-        print("dry run: nothing was changed")
+        say(f"not restored: {line}")
 
 
-def printable(line: str) -> str:
-    """Escapes the control characters that a name may have."""
-    return "".join(c if c.isprintable() else ascii(c)[1:-1] for c in line)
+def revert(app: Any, arguments: argparse.Namespace, opened: contextlib.ExitStack) -> bool:
+    """Returns whether nothing was left out."""
+    run = Revert(app, arguments, opened)
+    counts = run.batches.counts
+
+    def has_committed() -> bool:
+        return bool(counts[RESTORED] or counts[REVERTED]) and not arguments.dry_run
+
+    try:
+        with _reporting_failures():
+            run.run()
+    except Error as error:
+        if not has_committed():
+            raise
+        advice = "the items above are done; a second run does the others"
+        raise item_session.SiteMayBeChanged(f"{error}\n{advice}", error.exit_code) from error
+
+    say(", ".join(f"{kind}: {counts[kind]}" for kind in (REVERTED, RESTORED, NOT_REVERTED, LEFT)))
+    if has_committed() and counts[REVERTED]:
+        say(f"to undo these edits: --revert --at {run.last_tid_before.hex()} --user {item_session.USER}")
+    return not counts[NOT_REVERTED]

@@ -81,13 +81,20 @@ class Copier:
     """Copies from one state into one connection.
 
     in_site is asked about each object that a copy refers to. It returns the oid of the site's own object, or None.
+    new_oids has the objects that are copied already; the copiers of one state share it.
     """
 
-    def __init__(self, state: State, connection: Any, in_site: Callable[[bytes, bytes], bytes | None]) -> None:
+    def __init__(
+        self,
+        state: State,
+        connection: Any,
+        in_site: Callable[[bytes, bytes], bytes | None],
+        new_oids: dict[bytes, bytes],
+    ) -> None:
         self.state = state
         self.connection = connection
         self.in_site = in_site
-        self.new_oids: dict[bytes, bytes] = {}
+        self.new_oids = new_oids
         self.relations: list[bytes] = []  # the earlier oids of the RelationValues that were copied
 
     def copy(self, original: Any) -> Any:

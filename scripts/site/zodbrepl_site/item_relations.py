@@ -13,7 +13,7 @@ from typing import Any
 from Acquisition import aq_base
 from zope.interface import directlyProvidedBy, directlyProvides
 
-from . import item_tree, records
+from . import item_lookup, item_tree, records
 from .item_job import Job, Restored
 from .item_source import Source
 from .item_states import State
@@ -44,10 +44,10 @@ class Registry:
         if key is None:
             return None
 
-        found = item_tree.at_path(item_tree.containers(self.site)[-1], key.path or "")
+        found = item_lookup.at_site_path(self.site, key.path or "")
         if aq_base(found) is key.object:
             return found
-        return item_tree.by_uid(self.site, uid_of(key.object))
+        return item_lookup.by_uid(self.site, uid_of(key.object))
 
     def find(self, **query: Any) -> list[Any]:
         keys = map(self.intids.refs.get, self.catalog.findRelationTokens(query) or ())
@@ -65,16 +65,16 @@ class Registry:
         intid = getattr(relation, "_from_id", None)
         if intid is not None:
             return self.item(intid)
-        return item_tree.by_uid(self.site, uid_of(relation.__dict__.get("from_object")))
+        return item_lookup.by_uid(self.site, uid_of(relation.__dict__.get("from_object")))
 
     def index(self, relation: Any) -> None:
         self.catalog.index_doc(self.intids.register(relation), relation)
 
 
 def _with_registry(job: Job) -> Iterator[tuple[Restored, Registry]]:
-    """Yields each item with the registry of its earlier state."""
+    """Yields each item that the earlier state has, with the registry of that state."""
     registries: dict[Source, Registry] = {}
-    for item in job.each():
+    for item in job.with_past():
         if item.source not in registries:
             registries[item.source] = Registry(item.source.site)
         yield item, registries[item.source]
@@ -91,15 +91,41 @@ def register(job: Job) -> None:
     now = Registry(job.site)
     for item, then in _with_registry(job):
         intid = then.intids.queryId(item.old)
-        if intid is None or intid in now.intids.refs:
-            now.intids.register(item.new)
+        if intid is None or intid in now.intids.refs or now.intids.queryId(item.new) is not None:
             continue
 
         for leftover in list(now.catalog.findRelationTokens({"from_id": intid}) or ()):
             now.catalog.unindex_doc(leftover)
-        key = IKeyReference(item.new)
+
+        # The relations to an asset show the path in its key.
+        places = {path_of(place): place for place in item_lookup.in_each_language(item.new).values()}
+        key = IKeyReference(places.get(then.intids.refs[intid].path, item.new))
         now.intids.refs[intid] = key
         now.intids.ids[key] = intid
+
+    for item in job.each():
+        now.intids.register(item.new)
+
+
+def in_fields(item: Any) -> list[tuple[str, Any]]:
+    """Returns the relations that the fields of an item have, each with the name of its field."""
+    from plone.app.relationfield.event import extract_relations
+    from z3c.relationfield.event import _relations
+
+    found = [*_relations(item), *((name, relation) for _, name, relation in extract_relations(item))]
+    return [(name, relation) for name, relation in found if relation is not None]
+
+
+def index_fields(item: Any, now: Registry) -> None:
+    """Lists the relations of an item's fields in the relation catalog, in place of those that the fields had."""
+    from z3c.relationfield.event import _setRelation
+
+    held = in_fields(item)
+    for relation in now.from_item(item):
+        if relation.from_attribute in vars(aq_base(item)) and any(name == relation.from_attribute for name, _ in held):
+            now.catalog.unindex(relation)
+    for name, relation in held:
+        _setRelation(item, name, relation)
 
 
 def restore(job: Job) -> None:
@@ -107,7 +133,14 @@ def restore(job: Job) -> None:
     for top in [item for item in job.items if item.is_top]:
         _retarget_copies(job, top, now)
     for item, then in _with_registry(job):
-        _restore_outgoing(job, item, then, now)
+        if item.is_copy:
+            _restore_outgoing(job, item, then, now)
+
+    # The relation catalog of the earlier state may have been incomplete, and a shared item has today's fields.
+    for item in job.each():
+        listed = {id(relation) for relation in now.from_item(item.new)}
+        if any(id(relation) not in listed for _, relation in in_fields(item.new)):
+            index_fields(item.new, now)
 
     broken_by_path: dict[str, list[Any]] = {}
     for relation in now.find(to_id=None):
@@ -117,11 +150,12 @@ def restore(job: Job) -> None:
         for relation in _broken_incoming(job, item, then, now):
             _mend(job, relation, item, now)
         # These were broken when this script restored their source.
-        for relation in broken_by_path.get(path_of(item.old), []):
-            if relation.isBroken() and now.source_of(relation) is not None:
-                _mend(job, relation, item, now)
+        for place in item_lookup.in_each_language(item.old).values():
+            for relation in broken_by_path.get(path_of(place), []):
+                if relation.isBroken() and now.source_of(relation) is not None:
+                    _mend(job, relation, item, now)
 
-    for item in job.each():
+    for item in job.copies():
         for relation in now.from_item(item.new):
             if relation.isBroken():
                 kind = "a link" if relation.from_attribute == LINK else relation.from_attribute
@@ -239,7 +273,7 @@ def _mend(job: Job, relation: Any, target: Restored, now: Registry) -> None:
 
     # A catalog entry may have something of a relation's target, such as Volto's preview image.
     source = now.source_of(relation)
-    if uid_of(source) not in job.by_uid and hasattr(aq_base(source), "indexObject"):
+    if uid_of(source) not in job.by_uid and item_tree.is_catalogued(source):
         job.reindex.append(source)
 
 
@@ -273,7 +307,8 @@ def restore_links(job: Job) -> None:
             if page is not None and (links_of(page) >= links_of(old_page) or intid in targets_of(page)):
                 add(page, intid)
 
-        # Such a target was deleted before the item, and has been restored since.
+    # Such a target was deleted before the item and has been restored since, or the item is a shared one.
+    for item in job.each():
         if check_linkintegrity_dependencies(item.new):
             for target in targets_of(item.new):
                 add(item.new, target)
@@ -296,7 +331,7 @@ def _awaits_checkout(other: Any, now: Registry) -> bool:
 
 def end_broken_checkouts(job: Job) -> None:
     """Removes the locks and the marks of a check-out from the items, unless it goes on."""
-    for item in job.each():
+    for item in job.copies():
         if marks := _checkout_marks(item.new):
             if _is_in_checkout(item.new, Registry(job.site)):
                 continue

@@ -6,27 +6,37 @@ from typing import Any, Callable
 
 import transaction
 from Products.CMFCore.indexing import processQueue
-from Products.CMFCore.interfaces import ISiteRoot
 from ZODB.POSException import POSError
-from zope.component.hooks import setSite
-from zope.event import notify
-from zope.traversing.interfaces import BeforeTraverseEvent
 
-from . import item_place, item_relations, item_settings, item_tree, item_versions
-from .earlier import USAGE, Error
+from . import item_access, item_check, item_languages, item_place, item_relations, item_settings, item_versions
+from .earlier import Error
 from .item_job import Job, Report
+from .item_shared import SiteObjects
 from .item_source import Source
 from .item_states import tid_of
 
 Step = Callable[[Job], None]
 
+
+def _copy_shared_fields(job: Job) -> None:
+    for item in item_languages.copy_shared_fields(job):
+        item_relations.index_fields(item, item_relations.Registry(job.site))
+
+
+# Without one of these, the site would be wrong.
+REQUIRED: list[Step] = [
+    item_access.apply_workflows,
+    item_access.remove_roles_of_deleted_accounts,
+    item_languages.join_groups,
+    item_relations.register,
+    item_relations.restore,
+    _copy_shared_fields,
+]
 # Each of these may fail alone. The catalog needs the results of the first ones, and the last ones need the catalog.
 BEFORE_CATALOG: list[tuple[str, Step]] = [
     ("subsites", item_settings.link_subsites),
     ("positions in the folders", item_settings.restore_positions),
     ("default pages", item_settings.restore_default_pages),
-    ("intids", item_relations.register),
-    ("relations and link integrity", item_relations.restore),
     ("working copies and locks", item_relations.end_broken_checkouts),
     ("new history ids", item_versions.assign_ids),
     ("versions", item_versions.restore),
@@ -38,14 +48,18 @@ AFTER_CATALOG: list[tuple[str, Step]] = [
     ("redirects", item_settings.restore_redirects),
     ("lists of the folders that use a content rule", item_settings.list_rule_assignments),
 ]
+# After one of these, no other step or item can succeed either.
+FATAL = (POSError, OSError, MemoryError)
 
 
-def restore(app: Any, sources: list[Source]) -> Report:
-    job = Job(_enter_site(app, sources))
+def restore(site: Any, sources: list[Source], site_objects: SiteObjects) -> Report:
+    job = Job(site, site_objects)
     item_place.place_all(job, sources)
     for source in sources:
         _report_gap(job.report, source)
 
+    for step in REQUIRED:
+        step(job)
     for name, step in BEFORE_CATALOG:
         _try(job, name, step)
     item_settings.index(job)
@@ -53,22 +67,8 @@ def restore(app: Any, sources: list[Source]) -> Report:
         _try(job, name, step)
 
     processQueue()
+    item_check.check(job)
     return job.report
-
-
-def _enter_site(app: Any, sources: list[Source]) -> Any:
-    paths = sorted({item_tree.path_of(source.site) for source in sources})
-    if len(paths) > 1:
-        raise Error(f"the items are of several sites: {', '.join(paths)}\n  next: run this once for each site", USAGE)
-
-    site = item_tree.at_path(app, paths[0])
-    if not ISiteRoot.providedBy(site):
-        raise Error(f"this Zope has no Plone site at {paths[0]}\n  next: give the zope.conf of the site's instance")
-
-    # As in a request: the site's components, and the browser layers that indexers and add-ons depend on.
-    setSite(site)
-    notify(BeforeTraverseEvent(site, app.REQUEST))
-    return site
 
 
 def _report_gap(report: Report, source: Source) -> None:
@@ -101,7 +101,7 @@ def _try(job: Job, name: str, step: Step) -> None:
     try:
         step(job)
         processQueue()
-    except (Error, POSError, OSError, MemoryError):  # a fault of a database or of the host
+    except (Error, *FATAL):
         raise
     except Exception as error:
         savepoint.rollback()

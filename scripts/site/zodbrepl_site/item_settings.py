@@ -12,7 +12,7 @@ from Products.CMFCore.indexing import getQueue, processQueue
 from zope.component import getUtility
 from zope.component.interfaces import ISite
 
-from . import item_tree
+from . import item_lookup, item_tree
 from .item_job import Job
 from .item_tree import path_of
 
@@ -21,7 +21,7 @@ def link_subsites(job: Job) -> None:
     """A subsite's components fall back on those of the nearest site, which is another one if its folder has moved."""
     from five.localsitemanager import update_sitemanager_bases
 
-    for item in job.each():
+    for item in job.copies():
         if ISite.providedBy(item.new):
             update_sitemanager_bases(item.new)
 
@@ -51,10 +51,10 @@ def restore_default_pages(job: Job) -> None:
     def setting(folder: Any, name: str) -> Any:
         return getattr(aq_base(folder), name, None)
 
-    for item in job.items:
+    for item in [item for item in job.items if item.is_top]:
         old = aq_parent(aq_inner(item.old))
         new = aq_parent(aq_inner(item.new))
-        if not item.is_top or setting(old, "default_page") != item.new.getId():
+        if setting(old, "default_page") != item.new.getId():
             continue
 
         if not setting(new, "default_page") and setting(new, "layout") == setting(old, "layout"):
@@ -63,31 +63,32 @@ def restore_default_pages(job: Job) -> None:
             job.report.notes.append(f"{path_of(item.new)} is no longer the default page: its folder has another view")
 
 
-def _index(item: Any) -> None:
+def index_item(item: Any) -> None:
     """Updates the catalog, and search engines of add-ons. Plone's indexObject would set the modification date."""
-    getQueue().index(item)
-    processQueue()
+    for place in item_lookup.in_each_language(item).values():
+        getQueue().index(place)
+        processQueue()
 
 
 def index(job: Job) -> None:
     catalog = job.site.portal_catalog
     for uid in job.by_uid:
-        for stale in list(catalog.unrestrictedSearchResults(UID=uid)):
-            if stale.getPath() != path_of(job.by_uid[uid]):
-                catalog.uncatalog_object(stale.getPath())
+        for entry in list(catalog.unrestrictedSearchResults(UID=item_lookup.uid_query(uid))):
+            if item_tree.uid_of(item_lookup.at_site_path(job.site, entry.getPath())) is None:
+                catalog.uncatalog_object(entry.getPath())
 
     for item in job.each():
-        if hasattr(aq_base(item.new), "indexObject"):
+        if item_tree.is_catalogued(item.new):
             _index_restored(job, item.new)
 
     for other in item_tree.in_batches(job.reindex, job.site._p_jar):
-        _index(other)
+        index_item(other)
 
 
 def _index_restored(job: Job, item: Any) -> None:
     """Empties the fields with a broken relation if an indexer fails, as that of Plone 6.0 for a preview image does."""
     try:
-        _index(item)
+        index_item(item)
     except (AttributeError, TypeError):
         getQueue().clear()
         fields = vars(aq_base(item))
@@ -98,7 +99,7 @@ def _index_restored(job: Job, item: Any) -> None:
         for name in broken:
             setattr(item, name, None)
             job.report.notes.append(f"{name} of {path_of(item)} was emptied: the catalog fails at a broken relation")
-        _index(item)
+        index_item(item)
 
 
 def index_comments(job: Job) -> None:
@@ -110,7 +111,7 @@ def index_comments(job: Job) -> None:
 
         for comment in IConversation(item.new).values():
             getUtility(IIntIds).register(comment)  # the check for links before a deletion asks for it
-            _index(comment)
+            index_item(comment)
             job.report.counts["comments"] += 1
 
 
@@ -124,18 +125,26 @@ def restore_redirects(job: Job) -> None:
     def is_free(path: str) -> bool:
         return not storage.has_path(path) and item_tree.at_path(root, path) is None
 
-    for item in job.each():
-        old_storage = item.source.site.getSiteManager().getUtility(IRedirectionStorage)
-        path = path_of(item.new)
-        for alias in old_storage.redirects(path_of(item.old)):
+    def restore_for(old: Any, path: str, old_storage: Any) -> None:
+        for alias in old_storage.redirects(path_of(old)):
             if is_free(alias):
                 _, created, is_manual = old_storage.get_full(alias)
                 storage.add(alias, path, now=created, manual=is_manual)
             elif storage.get(alias) != path and alias != path:
                 job.report.notes.append(f"{alias} no longer leads to {path}: that path is in use")
 
-        if is_free(path_of(item.old)):  # its folder has moved
-            storage.add(path_of(item.old), path)
+        if is_free(path_of(old)):  # its folder has moved
+            storage.add(path_of(old), path)
+
+    for item in job.with_past():
+        old_storage = item.source.site.getSiteManager().getUtility(IRedirectionStorage)
+        if not item.is_copy:  # the deletion has left the aliases in the other languages alone
+            restore_for(item.old, path_of(item.new), old_storage)
+            continue
+
+        places = item_lookup.in_each_language(item.new)
+        for language, old in item_lookup.in_each_language(item.old).items():
+            restore_for(old, path_of(places.get(language, item.new)), old_storage)
 
 
 def list_rule_assignments(job: Job) -> None:

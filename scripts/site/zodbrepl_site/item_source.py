@@ -13,7 +13,7 @@ from urllib.parse import unquote
 from ZODB.POSException import POSKeyError
 from ZODB.utils import p64
 
-from . import item_tree
+from . import item_lookup, item_tree
 from .earlier import USAGE, Error
 from .item_states import State, States, tid_of
 
@@ -27,6 +27,7 @@ class Source:
     state: State
     item: Any
     site: Any
+    may_be_partial: bool = False  # it comes back without the items that are elsewhere in the site now
 
     @property
     def path(self) -> str:
@@ -35,21 +36,13 @@ class Source:
 
 def open_all(app: Any, arguments: argparse.Namespace, opened: contextlib.ExitStack) -> list[Source]:
     """Returns the items, those of the newest state first. One that is inside another of its state is left out."""
-    for name in arguments.items:
-        if not name.startswith("/") and not OID.fullmatch(name):
-            raise Error(
-                f"{name!r} is neither a path such as /Plone/news nor an oid such as 0x2a\n"
-                "  next: copy the item's command from zodbrepl ls --deleted",
-                USAGE,
-            )
-
-    states = States(_connection_of(app, arguments.items[0]), arguments, opened)
+    states = States(connection_of(app, arguments.items[0]), arguments, opened)
     for moment in sorted(arguments.at, key=tid_of, reverse=True):
         states.at(moment)
 
     sources: dict[tuple[str, str], Source] = {}
     for name, moment in zip(arguments.items, arguments.at):
-        source = _find(states.at(moment), name)
+        source = _source(states.at(moment), name)
         sources[moment, source.path] = source
 
     outermost = [
@@ -60,7 +53,24 @@ def open_all(app: Any, arguments: argparse.Namespace, opened: contextlib.ExitSta
     return sorted(outermost, key=lambda source: source.state.before, reverse=True)
 
 
-def _connection_of(app: Any, name: str) -> Any:
+def require_names(names: list[str]) -> None:
+    for name in names:
+        if not name.startswith("/") and not OID.fullmatch(name):
+            raise Error(
+                f"{name!r} is neither a path such as /Plone/news nor an oid such as 0x2a\n"
+                "  next: copy the command that zodbrepl ls --deleted or ls --since prints",
+                USAGE,
+            )
+
+
+def only_site(paths: set[str]) -> str:
+    if len(paths) > 1:
+        listed = ", ".join(sorted(paths))
+        raise Error(f"the items are of several sites: {listed}\n  next: run this once for each site", USAGE)
+    return min(paths)
+
+
+def connection_of(app: Any, name: str) -> Any:
     """Returns the connection of the innermost container of a path that still exists. That may be a mounted one."""
     container = app
     for step in filter(None, unquote(name).split("/")[:-1]):
@@ -71,11 +81,20 @@ def _connection_of(app: Any, name: str) -> Any:
     return container._p_jar
 
 
-def _find(state: State, name: str) -> Source:
+def find(state: State, name: str) -> Any:
+    """Returns the object that has a path or an oid, as a person has typed it."""
     if state.app is None:
         raise Error(f"the state of {state} is not that of a Zope\n  next: check --repository and --storage")
+    return _by_oid(state, name) if OID.fullmatch(name) else _by_path(state, name)
 
-    item = _by_oid(state, name) if OID.fullmatch(name) else _by_path(state, name)
+
+def at_typed_path(app: Any, name: str) -> Any:
+    """Returns None if there is no such object, or if the name is an oid."""
+    return None if OID.fullmatch(name) else item_tree.at_path(app, unquote(name))
+
+
+def _source(state: State, name: str) -> Source:
+    item = find(state, name)
     site = item_tree.site_of(item)
     if site is None:
         raise Error(
@@ -107,7 +126,7 @@ def _by_oid(state: State, name: str) -> Any:
     with contextlib.suppress(POSKeyError):
         uid = item_tree.uid_of(state.connection.get(oid))
         for site in item_tree.sites(state.app):
-            found = item_tree.by_uid(site, uid)
+            found = item_lookup.by_uid(site, uid)
             if found is not None and found._p_oid == oid:
                 return found
     raise Error(f"no item in a catalog had the oid {name} at {state}\n  next: give the item's path")

@@ -1,8 +1,8 @@
-"""Finds Zope's objects by path and by UID, in the running site or in an earlier state. Nothing is acquired."""
+"""Finds Zope's objects by path, in the running site or in an earlier state. Nothing is acquired."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from Acquisition import aq_base, aq_chain, aq_inner
@@ -28,6 +28,11 @@ def is_container(item: Any) -> bool:
     return bool(IObjectManager.providedBy(item))
 
 
+def is_catalogued(item: Any) -> bool:
+    """Reports whether an object is of a kind that Plone keeps in its catalog."""
+    return hasattr(aq_base(item), "indexObject")
+
+
 def child(container: Any, name: str) -> Any:
     """Returns None if there is none."""
     if container is None or not is_container(container):
@@ -49,8 +54,10 @@ def containers(item: Any) -> list[Any]:
     return [c for c in aq_chain(aq_inner(item))[1:] if hasattr(aq_base(c), "_p_oid")]
 
 
-def site_of(item: Any) -> Any:
+def site_of(item: Any, or_itself: bool = False) -> Any:
     """Returns the Plone site that contains an item, or None."""
+    if or_itself and ISiteRoot.providedBy(item):
+        return item
     return next((c for c in containers(item) if ISiteRoot.providedBy(c)), None)
 
 
@@ -61,27 +68,17 @@ def sites(folder: Any) -> Iterator[Any]:
         yield from sites(inner)
 
 
-def by_uid(site: Any, uid: str | None) -> Any:
-    """Returns the item that has a UID, or None. It does not trust a catalog entry whose item is gone."""
-    catalog = child(site, "portal_catalog")
-    if uid is None or catalog is None:
-        return None
-
-    for entry in catalog.unrestrictedSearchResults(UID=uid):
-        found = at_path(containers(site)[-1], entry.getPath())
-        if uid_of(found) == uid:
-            return found
-    return None
+def children(container: Any) -> Iterator[Any]:
+    names = list(container.objectIds()) if is_container(container) else []
+    return (inner for name in names if (inner := child(container, name)) is not None)
 
 
-def walk(item: Any) -> Iterator[Any]:
-    """Yields an item and all items in it, each after its container."""
+def walk(item: Any, is_entered: Callable[[Any], bool] = lambda _: True) -> Iterator[Any]:
+    """Yields an item and all items in it, each after its container. is_entered is called once for each."""
     yield item
-    if is_container(item):
-        for name in list(item.objectIds()):
-            inner = child(item, name)
-            if inner is not None:
-                yield from walk(inner)
+    if is_entered(item):
+        for inner in children(item):
+            yield from walk(inner, is_entered)
 
 
 def in_batches(items: Any, connection: Any) -> Iterator[Any]:

@@ -38,7 +38,7 @@ def _old_shadow(item: Restored) -> Any:
 
 def assign_ids(job: Job) -> None:
     """Gives a new history id to each item whose id was given out again, as it is after a rollback of the site."""
-    numbered = [item for item in job.each() if history_id(item.new) is not None]
+    numbered = [item for item in job.copies() if history_id(item.new) is not None]
     generator = item_tree.child(job.site, "portal_uidgenerator")
     if not numbered or generator is None:
         return
@@ -64,14 +64,20 @@ def _is_taken(job: Job, item: Restored) -> bool:
 
     catalog = job.site.portal_catalog
     holders = catalog.unrestrictedSearchResults(cmf_uid=number) if "cmf_uid" in catalog.indexes() else []
-    return any(holder.UID != item_tree.uid_of(item.new) for holder in holders)
+    return any(not holder.UID.startswith(item_tree.uid_of(item.new)) for holder in holders)
+
+
+def _was_purged(job: Job, item: Restored, old_shadow: Any) -> bool:
+    """Reports whether a shared item has lost its versions with a deleted folder, and has got no new one since."""
+    shadow = _shadow(job.site, history_id(item.new))
+    return _key(shadow) == _key(old_shadow) and not shadow.getLength(countPurged=False)
 
 
 def restore(job: Job) -> None:
-    for item in job.each():
+    for item in job.with_past():
         old_shadow = _old_shadow(item)
         key = _key(old_shadow)
-        if key is None:
+        if key is None or not item.is_copy and not _was_purged(job, item, old_shadow):
             continue
         if _is_taken(job, item):
             raise LookupError(f"the history id of {item_tree.path_of(item.new)} is another item's")
@@ -88,13 +94,15 @@ def restore(job: Job) -> None:
 
         tool._getZVCRepo()._histories[key] = versions
         tool._getShadowStorage()._storage[history_id(item.new)] = shadow
+        if not item.is_copy:  # the purge has also removed the versions after the earlier state
+            item.new.version_id = item.old.version_id
         job.report.counts["versions"] += old_shadow.getLength(countPurged=False)
 
 
 def detach_others(job: Job) -> None:
     """If the versions did not come back, lets the histories begin again."""
     if not job.report.counts["versions"]:
-        for item in job.each():
+        for item in job.copies():
             _detach(item.new)
 
 

@@ -5,11 +5,15 @@ from __future__ import annotations
 import functools
 import importlib
 import io
+import re
 from typing import Any, Callable, NamedTuple
 
 from ZODB.serialize import referencesf
 from ZODB.utils import u64
 from zodbpickle import pickle
+
+# The attribute's name, a few opcodes, and its value.
+UID = re.compile(rb"_plone\.uuid.{1,10}?\x20\x00\x00\x00([0-9a-f]{32})", re.DOTALL)
 
 
 class Reference(NamedTuple):
@@ -54,6 +58,12 @@ class Stub:
 def name_of(oid: bytes) -> str:
     """Returns an oid or a tid as zodbrepl prints it."""
     return f"{u64(oid):016x}"
+
+
+def uid_in(data: bytes) -> str | None:
+    """Returns the UID in the record of a Plone item, and None for any other record."""
+    found = UID.search(data)
+    return found[1].decode() if found else None
 
 
 def is_transformed(data: bytes) -> bool:

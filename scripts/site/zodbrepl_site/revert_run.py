@@ -1,0 +1,204 @@
+"""restore_item.py --revert: first the deleted items come back, and then all items get their earlier fields.
+
+It keeps no record of its progress. A second run finds that the items of the first one need no change.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+from collections import deque
+from typing import Any
+
+from Acquisition import aq_base
+from ZODB.POSException import POSKeyError
+
+from . import item_restore, item_session, item_source, item_tree, revert_fields
+from .earlier import USAGE, Error
+from .item_job import Refusal
+from .item_shared import SiteObjects
+from .item_source import Source
+from .item_states import State, States
+from .item_tree import path_of, uid_of
+from .revert_batches import LEFT, NOT_REVERTED, NOTE, RESTORED, REVERTED, Batches, Outcome
+from .revert_decision import Change, decide
+from .revert_fields import Editor, Snapshot
+from .revert_history import History
+from .revert_scope import Everybody, Known, OneAccount, Past, Revision, login_of, members_of
+
+# The walk through the folders takes a new view of the site after so many items, which empties the caches.
+WALK_BATCH = 1000
+
+
+class Revert:
+    """One run. Creating it opens the earlier states, and changes nothing."""
+
+    def __init__(self, app: Any, arguments: argparse.Namespace, opened: contextlib.ExitStack) -> None:
+        live = item_source.connection_of(app, arguments.items[0] + "/")
+        states = States(live, arguments, opened)
+        start = states.exactly_at(arguments.at[0])
+        self._tops, site_path = _find_tops(app, start, arguments.items)
+        site = item_session.enter_site(app, site_path)
+
+        comment = f"Revert to {start.time}"
+        self._scope = Everybody(start, site_path, live)
+        if arguments.user is not None:
+            history = opened.enter_context(contextlib.closing(History(start, states, live)))
+            self._scope = OneAccount(history, arguments.user, site)
+            comment = f"Undo the changes by {arguments.user} since {start.time}"
+
+        self._comment = comment
+        self._is_dry_run: bool = arguments.dry_run
+        self._site_objects = SiteObjects(site)
+        self.last_tid_before: bytes = live.db().lastTransaction()
+        self.batches = Batches(app, site_path, self._scope, comment, self._is_dry_run)
+
+    def run(self) -> None:
+        items = self._restore_deleted()
+        self.batches.run(self._revert_fields, items, "compared")
+
+    def _restore_deleted(self) -> list[Known]:
+        """Walks through the folders, as they were and as they are. Returns the items that the site has afterwards."""
+        seen = {known.uid for known in self._tops}
+        tried: set[str] = set()
+        pending = deque(self._tops)
+        present: list[Known] = []
+        deleted: list[Known] = []
+        while pending:
+            site = self.batches.begin()
+            for _ in range(min(WALK_BATCH, len(pending))):
+                known = pending.popleft()
+                item = known.in_site(site)
+                if item is not None:
+                    present.append(known)
+                elif known.uid not in tried and self._may_come_back(known):
+                    deleted.append(known)
+                    continue
+
+                for member in self._members(known, item):
+                    if member.uid not in seen:
+                        seen.add(member.uid)
+                        pending.append(member)
+            self.batches.progress(f"found {len(present)} items, and {len(deleted)} deleted ones")
+
+            if not pending:
+                restored = self.batches.run(self._restore, deleted, "restored")
+                tried.update(known.uid for known in restored)
+                pending += restored
+                deleted.clear()
+
+        self.batches.require_history()
+        return present
+
+    def _may_come_back(self, known: Known) -> bool:
+        try:
+            return self._scope.state_to_restore(known) is not None
+        except Refusal:
+            return True  # its batch reports the reason
+
+    def _members(self, known: Known, item: Any) -> list[Known]:
+        if item is not None and not item_tree.is_container(item):
+            return []
+        return [*self._scope.earlier_members(known), *members_of(item, None)]
+
+    def _restore(self, site: Any, batch: list[Known]) -> Outcome:
+        sources = []
+        for known in batch:
+            # It may have come back with a folder into which it was moved.
+            number = self._scope.state_to_restore(known) if known.in_site(site) is None else None
+            if number is not None:
+                old = self._scope.find(known, number)
+                sources.append(Source(self._scope.state(number), old, self._scope.site(number), may_be_partial=True))
+        if not sources:
+            return Outcome(done=batch)
+
+        report = item_restore.restore(site, sources, self._site_objects)
+        lines = [(RESTORED, line) for line in report.restored]
+        lines += [(NOTE, line) for line in report.notes]
+        lines += [(NOT_REVERTED, line) for line in report.missing]
+        return Outcome(lines, batch)
+
+    def _revert_fields(self, site: Any, batch: list[Known]) -> Outcome:
+        outcome = Outcome()
+        for known in batch:
+            item = known.in_site(site)
+            if item is not None:
+                try:
+                    outcome.lines += self._revert_item(site, known, item)
+                except POSKeyError as error:
+                    raise Refusal(f"an object or a blob of it is missing: {error}") from error
+        return outcome
+
+    def _revert_item(self, site: Any, known: Known, item: Any) -> list[tuple[str, str]]:
+        editor = Editor(site)
+        fields = revert_fields.fields_of(item)
+        now = editor.read(item, fields)
+        past = self._scope.past(known, now, lambda old: editor.read(old, fields))
+        lines = [(LEFT, f"{now.path}: {text}") for text in _left_to_do(past, now)]
+
+        targets: dict[str, Change] = {}
+        for name in fields:
+            decision = decide([_change(revision, revision.snapshot.fields[name]) for revision in past.revisions])
+            if decision.target is not None and decision.target.value != now.fields[name]:
+                targets[name] = decision.target
+            if decision.obstacle is not None:
+                lines.append((NOT_REVERTED, f"{now.path}: {name}: {_reason(site, decision.obstacle)}"))
+        if not targets:
+            return lines
+
+        lines.insert(0, (REVERTED, f"{now.path}: {', '.join(targets)}"))
+        if getattr(aq_base(item), "_dav_writelocks", None) and item.wl_isLocked():
+            lines.append((NOTE, f"{now.path} is open in an edit form; saving that form would undo the revert"))
+        if not self._is_dry_run:
+            with editor.editing(item, [field for name in targets for field in fields[name]], self._comment):
+                for name, target in targets.items():
+                    editor.copy_field(self._scope.find(known, target.number), item, fields[name])
+            editor.verify(item, fields, now, {name: target.value for name, target in targets.items()})
+        return lines
+
+
+def _find_tops(app: Any, start: State, names: list[str]) -> tuple[list[Known], str]:
+    """Returns the items that had the paths at the moment or have them now, and the path of their site."""
+    tops: dict[str, Known] = {}
+    sites = set()
+    for name in names:
+        now = item_source.at_typed_path(app, name)
+        old = item_source.at_typed_path(start.app, name) if now is not None else item_source.find(start, name)
+        for item, number in (now, None), (old, 0):
+            site = None if item is None else item_tree.site_of(item, or_itself=True)
+            if item is not None and (site is None or not uid_of(item)):
+                raise Error(f"{name} is neither a Plone site nor an item of one\n  next: give a path such as /Plone")
+            if item is not None:
+                sites.add(path_of(site))
+                tops[uid_of(item) or ""] = Known.of(item, number)
+
+    site_path = item_source.only_site(sites)
+    if item_tree.at_path(start.app, site_path) is None:
+        raise Error(f"there was no site {site_path} at {start}\n  next: give a later moment", USAGE)
+    return list(tops.values()), site_path
+
+
+def _change(revision: Revision, value: Any) -> Change:
+    return Change(value, revision.number, revision.is_undone, revision.user)
+
+
+def _reason(site: Any, obstacle: Change) -> str:
+    if obstacle.user is None:
+        return "it changed in a gap of the history, so the user is unknown"
+    return f"{login_of(site, obstacle.user) or 'a script'} has changed it since"
+
+
+def _left_to_do(past: Past, now: Snapshot) -> list[str]:
+    """Returns what the changes that are undone have done to an item, other than to its fields."""
+    texts = ["it is new"] if past.is_new else []
+    for name, value in now.settings.items():
+        pairs = zip(past.revisions, past.revisions[1:])
+        changed = (a for a, b in pairs if (b.is_undone or b.user is None) and _differ(a, b, name))
+        was = next(changed, None)
+        if was is not None and was.snapshot.settings[name] != value:
+            texts.append(revert_fields.describe(name, was.snapshot, now))
+    return texts
+
+
+def _differ(a: Revision, b: Revision, setting: str) -> bool:
+    return bool(a.snapshot.settings[setting] != b.snapshot.settings[setting])
