@@ -83,6 +83,19 @@ class Workflows(Case):
         self.assertEqual((401, []), (site.status(page), found_by(None, page)))
         self.assertEqual("published", site.request("GET", page)["review_state"])
 
+    def test_a_comment_has_todays_permissions_too(self):
+        page = self.create("page", allow_discussion=True)
+        publish(page)
+        site.request("POST", page + "/@comments", {"text": "A comment"})
+        self.assertEqual(2, len(found_by(None, page)))
+        at = delete(page)
+        with site.plone() as plone:
+            plone.portal_workflow.setChainForPortalTypes(["Discussion Item"], ["comment_review_workflow"])
+            transaction.commit()
+
+        self.restore(page, "--at", at)
+        self.assertEqual([page], found_by(None, page))
+
     def test_a_page_without_a_workflow_is_as_private_as_its_folder(self):
         page = self.create("page")
         publish(page)

@@ -140,7 +140,7 @@ def _print_report(report: Report, verb: str) -> None:
         say(f"{verb} {line}")
     if report.counts:
         say(", ".join(f"{name}: {count}" for name, count in report.counts.items()))
-    for line in report.notes:
+    for line in report.notes + report.broken:
         say(f"note: {line}")
     for line in report.missing:
         say(f"not restored: {line}")

@@ -41,6 +41,7 @@ class Report:
     restored: list[str] = field(default_factory=list)
     counts: Counter[str] = field(default_factory=Counter)
     notes: list[str] = field(default_factory=list)  # differences that follow from later work in the site
+    broken: list[str] = field(default_factory=list)  # relations whose targets are deleted too
     missing: list[str] = field(default_factory=list)  # what the script could not restore
 
 

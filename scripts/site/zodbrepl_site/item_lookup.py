@@ -85,4 +85,5 @@ def in_each_language(item: Any) -> dict[str, Any]:
     site = next(filter(ISiteRoot.providedBy, item_tree.containers(own)))
     below = path_of(item)[len(path_of(own)) :]
     found = {folder.getPhysicalPath()[-2]: item_tree.at_path(folder, below) for folder in [*asset_folders(site), own]}
-    return {language: other for language, other in found.items() if aq_base(other) is aq_base(item)}
+    places = {language: other for language, other in found.items() if aq_base(other) is aq_base(item)}
+    return places or {"": item}  # a comment is in no folder

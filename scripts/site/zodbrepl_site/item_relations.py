@@ -159,7 +159,7 @@ def restore(job: Job) -> None:
         for relation in now.from_item(item.new):
             if relation.isBroken():
                 kind = "a link" if relation.from_attribute == LINK else relation.from_attribute
-                job.report.notes.append(
+                job.report.broken.append(
                     f"{kind} of {path_of(item.new)} has a broken relation to the deleted item "
                     f"{relation._broken_to_path}"
                 )

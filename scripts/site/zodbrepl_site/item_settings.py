@@ -111,6 +111,8 @@ def index_comments(job: Job) -> None:
 
         for comment in IConversation(item.new).values():
             getUtility(IIntIds).register(comment)  # the check for links before a deletion asks for it
+            for workflow in job.site.portal_workflow.getWorkflowsFor(comment):
+                workflow.updateRoleMappingsFor(comment)
             index_item(comment)
             job.report.counts["comments"] += 1
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from Acquisition import aq_base
 
-from . import item_tree
+from . import item_lookup, item_tree
 from .item_copy import Incomplete
 from .item_job import Job, Restored
 
@@ -64,7 +64,8 @@ def _is_taken(job: Job, item: Restored) -> bool:
 
     catalog = job.site.portal_catalog
     holders = catalog.unrestrictedSearchResults(cmf_uid=number) if "cmf_uid" in catalog.indexes() else []
-    return any(not holder.UID.startswith(item_tree.uid_of(item.new)) for holder in holders)
+    others = (item_lookup.at_site_path(job.site, holder.getPath()) for holder in holders)
+    return any(aq_base(other) is not aq_base(item.new) for other in others)
 
 
 def _was_purged(job: Job, item: Restored, old_shadow: Any) -> bool:

@@ -113,6 +113,7 @@ class Revert:
             return Outcome(done=batch)
 
         report = item_restore.restore(site, sources, self._site_objects)
+        # report.broken is left out, since a later batch may restore those targets.
         lines = [(RESTORED, line) for line in report.restored]
         lines += [(NOTE, line) for line in report.notes]
         lines += [(NOT_REVERTED, line) for line in report.missing]
