@@ -11,6 +11,8 @@ import (
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/graph"
+	"zodbrepl/restore/browse/period"
 )
 
 // rowPrinter prints the rows of a search as they are found, and their commands below them. JSON is one document,
@@ -88,4 +90,12 @@ func (p *rowPrinter) end(result any, a *browse.Answer, summary string) error {
 		render.PrintCaveats(w, a)
 	})
 	return cmp.Or(err, a.Err())
+}
+
+// printChangedItem prints the row of an item of a period, with a line for each of its actions.
+func printChangedItem(w io.Writer, it period.ChangedItem, users render.Users) {
+	plain.Fprintf(w, "%s (%s)\n", graph.Typable(it.Path), typeAndTitle(it.Item))
+	for _, a := range it.Actions {
+		plain.Fprintf(w, "  %s\n", render.ActionText(a, it, users))
+	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"strings"
 
@@ -14,8 +13,6 @@ import (
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
-	"zodbrepl/restore/browse"
-	"zodbrepl/restore/browse/graph"
 	"zodbrepl/restore/browse/period"
 )
 
@@ -115,37 +112,4 @@ func (l lostWork) printItems(w io.Writer, limit int) {
 		plain.Fprintf(w, "and %s\n", fault.Count(more, "more item"))
 	}
 	footer.Print(w, func(form fault.Command) string { return form.With(l.source...).String() })
-}
-
-func printChangedItem(w io.Writer, it period.ChangedItem, users render.Users) {
-	plain.Fprintf(w, "%s (%s)\n  %s\n", graph.Typable(it.Path), typeAndTitle(it.Item), itemChangeText(it, users))
-}
-
-func itemChangeText(it period.ChangedItem, users render.Users) string {
-	if it.Kind == browse.Deleted && it.LastChange == nil {
-		return fmt.Sprintf("deleted after %s; it is not known when or by whom", ui.LocalTIDTime(it.LastTID))
-	}
-
-	text := it.Kind
-	if it.Kind == browse.Unknown {
-		text = "perhaps created or changed"
-	}
-	if it.FormerPath != "" {
-		text += " from " + graph.Typable(it.FormerPath)
-	}
-
-	var names []string
-	for _, user := range it.Users {
-		names = append(names, users.Text(user))
-	}
-	if names != nil {
-		text += " by " + strings.Join(names, ", ")
-	}
-	if it.LastChange != nil {
-		text += ", " + ui.LocalTime(it.LastChange.Time)
-	}
-	if it.Changed != nil {
-		text += ": " + strings.Join(it.Changed, ", ")
-	}
-	return text
 }

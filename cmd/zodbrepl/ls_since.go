@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"io"
-	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/lostwork"
@@ -27,7 +26,7 @@ func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
 				printPeriod(w, l)
 			}
 			o.addChangeCommands(l, rows)
-			for _, it := range withEditsOfMoved(rows) {
+			for _, it := range rows {
 				printChangedItem(w, it, users)
 				p.addCommands(w, lostwork.ChangeCommand(l, it, o.at != ""), it.Commands[0], it.RestoreCommand)
 			}
@@ -53,20 +52,6 @@ func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	count := fault.Count(len(l.Changed), "item")
 	document := lsDocument{Listing: browse.Listing{Answer: l.Answer}, Span: l.Span, Since: l.Since}
 	return p.end(document, &l.Answer, count+" changed (not counting comments, portlets, catalogs and most settings)")
-}
-
-// withEditsOfMoved returns the rows for printing. Not every user of an item that was also edited has moved it.
-func withEditsOfMoved(rows []period.ChangedItem) []period.ChangedItem {
-	isEdit := func(attribute string) bool {
-		return !slices.Contains([]string{"id", "__name__", "__parent__"}, attribute)
-	}
-	shown := slices.Clone(rows)
-	for i, it := range shown {
-		if it.Kind == browse.Moved && slices.ContainsFunc(it.Changed, isEdit) {
-			shown[i].Kind = "changed and moved"
-		}
-	}
-	return shown
 }
 
 // refuseFuture returns an error if --since is a time that has not come yet. A tid may be from a clock that is ahead.

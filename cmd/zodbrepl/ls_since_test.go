@@ -52,7 +52,7 @@ func TestTheChangesOfAPeriodHaveCommandsThatWork(t *testing.T) {
 
 	last := s.g.LastTID().String()
 	s.store(graphtest.SmallTree(docsOID, "b", added, "c", pageOID), graphtest.Item(pageOID, "title", "Third"))
-	require.Regexp(t, `(?s)\n  moved from .*\n  changed and moved from /docs/page `, s.run(0, "ls --since "+last))
+	require.Regexp(t, `\n  changed by .*: title\n  moved from /docs/page by `, s.run(0, "ls --since "+last))
 }
 
 func TestAMistakenCommandLineAboutContentIsRefused(t *testing.T) {

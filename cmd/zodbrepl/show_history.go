@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"strings"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/lostwork"
@@ -51,7 +50,7 @@ func addRevisionTitles(t *ui.Table) { t.Add("TIME", "TRANSACTION", "BY", "CHANGE
 
 func addRevisions(t *ui.Table, revisions []itemhistory.Revision, users render.Users) {
 	for _, r := range revisions {
-		changed := cmp.Or(strings.Join(r.Changed, ", "), "(nothing)")
+		changed := render.RevisionText(r)
 		if r.Kind != browse.Changed {
 			changed = "(" + r.Kind + ")"
 		} else if r.IsAfterGap {

@@ -80,6 +80,9 @@ func (o *Object) CorrectLastEdit(edit *Change) {
 	o.Warnings = slices.DeleteFunc(o.Warnings, func(w string) bool { return w == packedEditNote(o.Name()) })
 }
 
+// FurtherAttributes ends a list of attributes that has reached MaxListed.
+const FurtherAttributes = "..."
+
 // DifferentAttributes returns the first attributes whose digests differ, sorted.
 func DifferentAttributes(a, b map[string]uint64) (names []string) {
 	for name, digest := range a {
@@ -93,7 +96,7 @@ func DifferentAttributes(a, b map[string]uint64) (names []string) {
 		}
 	}
 	if slices.Sort(names); len(names) > MaxListed {
-		return append(slices.Clone(names[:MaxListed]), "...")
+		return append(slices.Clone(names[:MaxListed]), FurtherAttributes)
 	}
 	return names
 }

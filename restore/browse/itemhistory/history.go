@@ -27,6 +27,8 @@ type Revision struct {
 	Kind string `json:"revision_kind"` // browse.Created, Changed or Unknown
 	// Changed are the first attributes that differ from the revision before.
 	Changed []string `json:"changed_attributes"`
+	// ReviewState is the state to which a transition of a workflow has led; "": the revision has none.
+	ReviewState string `json:"review_state,omitempty"`
 	// IsAfterGap reports that no backup has the state just before it: there may have been further revisions.
 	IsAfterGap bool `json:"is_after_gap"`
 	// At is a recovery point that has this revision. It is the tid, unless only a packed file has the revision.
@@ -225,6 +227,7 @@ func (h *history) compareWith(earlier version) error {
 	r := h.oldest()
 	if earlier.digests != nil && h.later.digests != nil {
 		r.Kind, r.Changed = browse.Changed, browse.DifferentAttributes(earlier.digests, h.later.digests)
+		r.ReviewState = h.later.reviewStates.Since(earlier.reviewStates)
 		if r.Changed == nil && h.isCut {
 			r.Kind = browse.Unknown
 		} else {

@@ -35,7 +35,8 @@ type Version struct {
 
 // version is an object at one revision.
 type version struct {
-	digests map[string]uint64 // nil: it cannot be read
+	digests      map[string]uint64 // nil: it cannot be read
+	reviewStates content.ReviewStates
 	// The others are set only for Options.WithDiff.
 	state *statediff.State
 	at    Version
@@ -54,7 +55,7 @@ func (h *history) readVersion(ctx context.Context, f *timeline.File, v graph.Vie
 	}
 
 	hasMore := c.ReadEntries()
-	read := version{digests: c.Digests()}
+	read := version{digests: c.Digests(), reviewStates: c.ReviewStates()}
 	newest := w.LastRecord()
 	if h.WithDiff {
 		read.state = c.State(read.digests, h.later.state)

@@ -103,9 +103,12 @@ func (s *workSearch) noteDeparture(it *workItem, d leaving) (isLast bool) {
 	if !slices.Contains(it.formerPlaces, d.from) {
 		it.formerPlaces = append(it.formerPlaces, d.from)
 	}
-	if isLast && d.removal.TID != inGap {
-		it.removal = new(s.answer.ChangeOf(d.removal))
+
+	var removal *browse.Change
+	if d.removal.TID != inGap {
+		removal = new(s.answer.ChangeOf(d.removal))
 	}
+	it.removals = append(it.removals, removal)
 	return isLast
 }
 

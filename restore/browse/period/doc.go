@@ -5,6 +5,7 @@
 // Promises:
 //
 //   - An item has one row, with its last state. Catalogs, locks, image scales and comments are no work.
+//   - Each user and time of a row belongs to an [Action] that this user made at that time, or is marked as unknown.
 //   - The cost follows the change: only the items near a written record are visited, and no chain before the period is
 //     read.
 //   - Where no backup has the transactions, the two states around the gap are compared, and the answer says so.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/maphash"
+	"maps"
 	"unique"
 
 	"zodbrepl/filestorage"
@@ -18,18 +18,43 @@ type edits struct {
 	// kind is Created, Changed if the item existed when the period began, or else Unknown.
 	kind      string
 	revisions int // that were read for their users
+	actions   actions
 
 	// packed is the transaction that has written the oldest state, if that is in the period. A pack has removed the
 	// state before it, so an earlier window must continue. Only then are last and oldest set.
 	packed *browse.Change
 	last   []digest
-	oldest uint64
+	oldest []digest
+	// oldestStates are the review states that belong to oldest.
+	oldestStates content.ReviewStates
 }
 
 // digest is an entry of itemState.digests in a third of its memory.
 type digest struct {
 	name unique.Handle[string]
 	sum  uint64
+}
+
+func compact(digests map[string]uint64) []digest {
+	if digests == nil {
+		return nil
+	}
+	all := make([]digest, 0, len(digests))
+	for name, sum := range digests {
+		all = append(all, digest{unique.Make(name), sum})
+	}
+	return all
+}
+
+func expand(all []digest) map[string]uint64 {
+	if all == nil {
+		return nil
+	}
+	digests := make(map[string]uint64, len(all))
+	for _, d := range all {
+		digests[d.name.Value()] = d.sum
+	}
+	return digests
 }
 
 // itemState is an item in one view.
@@ -39,16 +64,8 @@ type itemState struct {
 	own, newest filestorage.Record
 	unread      error  // about a part
 	unseen      string // what digests leaves out; "": nothing
-}
 
-var stateSeed = maphash.MakeSeed()
-
-// sum returns a number that is the same for equal digests.
-func (st itemState) sum() (sum uint64) {
-	for name, digest := range st.digests {
-		sum += maphash.Comparable(stateSeed, [2]uint64{maphash.String(stateSeed, name), digest})
-	}
-	return sum
+	reviewStates content.ReviewStates
 }
 
 // state reads the parts that count as work on an item. graph.Activity must cover each of them.
@@ -69,7 +86,7 @@ func (s *workSearch) state(ctx context.Context, v graph.View, it *workItem) item
 		unseen = c.Omissions[0].String()
 	}
 	return itemState{digests: c.EditedDigests(), own: c.Record(), newest: w.LastRecord(), unread: c.Unread,
-		unseen: unseen}
+		unseen: unseen, reviewStates: c.ReviewStates()}
 }
 
 // maxUnseen is how many items get a note about changes that may not be seen. More would displace the other notes.
@@ -97,13 +114,8 @@ func (s *workSearch) beginEdits(ctx context.Context, it *workItem, row *ChangedI
 
 	it.edits = &edits{}
 	s.rewind(ctx, it, row, last.digests, last)
-	if it.edits.packed == nil {
-		return
-	}
-
-	it.edits.last = make([]digest, 0, len(last.digests))
-	for name, sum := range last.digests {
-		it.edits.last = append(it.edits.last, digest{unique.Make(name), sum})
+	if it.edits.packed != nil {
+		it.edits.last = compact(last.digests)
 	}
 }
 
@@ -115,21 +127,18 @@ func (s *workSearch) resumeEdits(ctx context.Context, it *workItem) {
 	}
 
 	newest := s.state(ctx, s.end, it)
-	last := make(map[string]uint64, len(e.last))
-	for _, d := range e.last {
-		last[d.name.Value()] = d.sum
-	}
 
 	// An interrupted window must leave the item as the one before has left it.
 	before, row := *e, *it.row
-	if e.packed.TID > s.lastTID && newest.sum() != e.oldest { // only its last transaction in a gap is known
-		it.row.credit(e.packed)
+	if e.packed.TID > s.lastTID { // only its last transaction in a gap is known
+		afterGap := itemState{digests: expand(e.oldest), reviewStates: e.oldestStates}
+		e.actions = e.actions.withEdit(e.packed, newest, afterGap, s.isZope)
 	}
-	s.rewind(ctx, it, it.row, last, newest)
+	s.rewind(ctx, it, it.row, expand(e.last), newest)
 	if ctx.Err() != nil {
 		*e, *it.row = before, row
 	} else if e.packed == nil {
-		e.last = nil
+		e.last, e.oldest, e.oldestStates = nil, nil, nil
 	}
 }
 
@@ -152,23 +161,25 @@ func (s *workSearch) rewind(ctx context.Context, it *workItem, row *ChangedItem,
 
 	isPacked := oldest.newest.TID > s.Since
 	if e.kind == browse.Changed && row.Changed == nil && !isPacked { // all edits were taken back
-		row.LastChange, row.Users = nil, nil
+		e.actions = nil
 		return
 	}
 
-	s.creditEdits(ctx, it, row, newest)
+	s.creditEdits(ctx, it, newest)
 	if !isPacked {
 		return
 	}
 	t, err := s.end.File().TransactionAt(int64(oldest.newest.TxnPos))
 	if !s.fails(ctx, it, err) {
-		e.packed, e.oldest = new(s.answer.ChangeOf(t)), oldest.sum()
+		e.packed = new(s.answer.ChangeOf(t))
+		e.oldest = compact(oldest.digests)
+		e.oldestStates = oldest.reviewStates
 	}
 }
 
 // creditEdits credits each transaction of the window that has changed what people edit in an item, the last one first.
-func (s *workSearch) creditEdits(ctx context.Context, it *workItem, row *ChangedItem, later itemState) {
-	for e := it.edits; e.revisions < maxEdits && later.newest.TID > s.Since; {
+func (s *workSearch) creditEdits(ctx context.Context, it *workItem, later itemState) {
+	for e := it.edits; later.newest.TID > s.Since; {
 		t, err := s.end.File().TransactionAt(int64(later.newest.TxnPos))
 		if s.fails(ctx, it, err) {
 			return
@@ -177,13 +188,15 @@ func (s *workSearch) creditEdits(ctx context.Context, it *workItem, row *Changed
 		if !isKept {
 			return
 		}
+		if e.revisions == maxEdits {
+			e.actions = e.actions.with(Action{Kind: browse.Unknown}, nil)
+			return
+		}
 
 		e.revisions++
 		earlier := s.state(ctx, v, it)
-		isLastChance := e.revisions == maxEdits && row.LastChange == nil
-		if isLastChance || earlier.digests == nil ||
-			browse.DifferentAttributes(earlier.digests, later.digests) != nil {
-			row.credit(new(s.answer.ChangeOf(t)))
+		if earlier.digests == nil || !maps.Equal(earlier.digests, later.digests) {
+			e.actions = e.actions.withEdit(new(s.answer.ChangeOf(t)), earlier, later, s.isZope)
 		}
 		later = earlier
 	}
@@ -196,23 +209,27 @@ func (s *workSearch) beginInGap(it *workItem) {
 		return
 	}
 
-	it.row.credit(e.packed)
-	*e = edits{kind: browse.Unknown}
+	*e = edits{kind: browse.Unknown, actions: e.actions.with(Action{Kind: browse.Unknown}, e.packed)}
 	if s.lastTID >= s.Since {
 		e.kind, it.row.Changed = browse.Created, nil
 	}
 }
 
 // isNothing reports whether an item is as it was when the period began.
-func (e *edits) isNothing(row *ChangedItem) bool {
-	return e.kind == browse.Changed && e.packed == nil && row.LastChange == nil
+func (e *edits) isNothing() bool {
+	return e.kind == browse.Changed && e.packed == nil && e.actions == nil
 }
 
-// complete gives a row its kind. A packed transaction counts as an edit if no window has shown the state before it.
-func (e *edits) complete(row *ChangedItem) {
+// complete gives a row its kind, and returns its actions. If no window has shown the state before a packed
+// transaction, it is not known what that transaction did.
+func (e *edits) complete(row *ChangedItem) actions {
 	row.Kind = e.kind
-	row.credit(e.packed)
-	if e.packed != nil && row.Changed == nil {
+	if e.packed == nil {
+		return e.actions
+	}
+
+	if row.Changed == nil {
 		row.Kind = browse.Unknown
 	}
+	return e.actions.with(Action{Kind: browse.Unknown}, e.packed)
 }

@@ -233,19 +233,17 @@ func (e *editedSite) period(first, last int) editedPeriod {
 }
 
 // departures returns the states before the transactions that took an item out of a folder for good, the last first,
-// and the user of the last one.
-func (p editedPeriod) departures(i int) (before []editedState, user string) {
+// and the states after them.
+func (p editedPeriod) departures(i int) (before, after []editedState) {
 	for n := len(p.states) - 1; n > 0; n-- {
 		st, earlier := p.states[n], p.states[n-1]
 		isMove := st.action == "move" && st.item == i && earlier.items[i].folder != st.items[i].folder
 		if st.action == "delete" && st.item == i || isMove && !p.staysIn(i, earlier.items[i].folder) {
 			before = append(before, earlier)
-			if user == "" {
-				user = st.user
-			}
+			after = append(after, st)
 		}
 	}
-	return before, user
+	return before, after
 }
 
 // staysIn reports whether a folder has an item in the last state of the folder.
@@ -254,23 +252,37 @@ func (p editedPeriod) staysIn(i, folder int) bool {
 	return p.last.items[i].folder == folder && !slices.ContainsFunc(p.states, isDeleted)
 }
 
-// users returns those of some actions on an item, the last first.
-func (p editedPeriod) users(i int, actions ...string) (users []string) {
+// actions returns an action for each user who did one of some things to an item, with that user's last transaction.
+func (p editedPeriod) actions(kind string, did func(editedState) bool) (all []Action) {
 	for _, st := range slices.Backward(p.states[1:]) {
-		if st.item == i && slices.Contains(actions, st.action) && !slices.Contains(users, st.user) {
-			users = append(users, st.user)
+		if !did(st) {
+			continue
+		}
+		i := slices.IndexFunc(all, func(a Action) bool { return a.User == st.user })
+		if i < 0 {
+			i = len(all)
+			all = append(all, Action{Kind: kind, Change: browse.Change{TID: st.tid, User: st.user}})
+		}
+		if kind == browse.Changed && !slices.Contains(all[i].Changed, st.action) {
+			all[i].Changed = append(all[i].Changed, st.action)
+			slices.Sort(all[i].Changed)
 		}
 	}
-	return users
+	return all
 }
 
 // row returns what the period has done to an item. Its kind is "" if that is nothing.
 func (p editedPeriod) row(i int) (row ChangedItem) {
 	now := p.last.items[i]
-	before, remover := p.departures(i)
-	former := ""
-	if before != nil {
-		former = p.last.path(before[0].items[i].folder) + "/" + before[0].items[i].name
+	before, after := p.departures(i)
+	isOneOf := func(actions ...string) func(editedState) bool {
+		return func(st editedState) bool { return st.item == i && slices.Contains(actions, st.action) }
+	}
+	edits := p.actions(browse.Changed, isOneOf("title", "text", "file", tile))
+	moves := func() []Action {
+		return p.actions(browse.Moved, func(st editedState) bool {
+			return slices.ContainsFunc(after, func(move editedState) bool { return move.tid == st.tid })
+		})
 	}
 
 	row.Path = p.last.path(i)
@@ -278,9 +290,13 @@ func (p editedPeriod) row(i int) (row ChangedItem) {
 	case now.isGone && before == nil:
 		return row
 	case now.isGone:
-		return ChangedItem{Item: browse.Item{Path: former}, Kind: browse.Deleted, Users: []string{remover}}
+		row.Path = p.last.path(before[0].items[i].folder) + "/" + before[0].items[i].name
+		row.Kind = browse.Deleted
+		row.setActions(actions{{Kind: browse.Deleted, Change: browse.Change{TID: after[0].tid, User: after[0].user}}})
+		return row
 	case !p.first.has(i):
-		row.Kind, row.Users = browse.Created, p.users(i, "create", "title", "text", "file", tile)
+		row.Kind = browse.Created
+		row.setActions(slices.Concat(p.actions(browse.Created, isOneOf("create")), edits, moves()))
 		return row
 	}
 
@@ -288,7 +304,7 @@ func (p editedPeriod) row(i int) (row ChangedItem) {
 	for _, field := range []string{tile, "file", "text", "title"} {
 		if now.fields[field] != then.fields[field] {
 			row.Kind, row.Changed = browse.Changed, append(row.Changed, field)
-			row.Users = p.users(i, "title", "text", "file", tile)
+			row.setActions(edits)
 		}
 	}
 	if now.folder == then.folder && now.name == then.name {
@@ -296,18 +312,12 @@ func (p editedPeriod) row(i int) (row ChangedItem) {
 	}
 
 	row.Kind, row.FormerPath = browse.Moved, p.first.path(i)
-	if before == nil {
-		remover = p.firstRenamer(i)
+	if now.folder == then.folder { // the item does not store its name, so only the first renaming is found
+		leaves := func(st editedState) bool { return st.items[i].folder != then.folder || st.items[i].name != then.name }
+		after = append(after, p.states[slices.IndexFunc(p.states, leaves)])
 	}
-	if (before != nil || row.Users == nil) && !slices.Contains(row.Users, remover) {
-		row.Users = append(row.Users, remover)
-	}
+	row.setActions(append(row.Actions, moves()...))
 	return row
-}
-
-func (p editedPeriod) firstRenamer(i int) string {
-	isRenaming := func(st editedState) bool { return st.item == i && st.action == "rename" }
-	return p.states[1:][slices.IndexFunc(p.states[1:], isRenaming)].user
 }
 
 // within returns the items that are or were below one, and the deleted folders that took it with them.
@@ -343,6 +353,17 @@ func changeLines(rows []ChangedItem) (lines []string) {
 	for _, it := range rows {
 		line := fmt.Sprintf("%s %s %v %v %s", it.Kind, it.Path, it.Users, it.Changed, it.FormerPath)
 		lines = append(lines, strings.TrimSpace(line))
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// actionLines returns a sorted line for each action of the rows.
+func actionLines(rows []ChangedItem) (lines []string) {
+	for _, it := range rows {
+		for _, a := range it.Actions {
+			lines = append(lines, fmt.Sprintf("%s %s %s %s %v", it.Path, a.Kind, a.User, a.TID, a.Changed))
+		}
 	}
 	slices.Sort(lines)
 	return lines

@@ -85,6 +85,7 @@ func TestChangesAcrossPacksAreThoseOfTheWholeHistory(t *testing.T) {
 
 			l := changesOf(e.Site, path, p.first.tid, options...)
 			require.Equal(rt, changeLines(p.rows(target)), changeLines(l.Changed), "%d to %d %s", first, last, path)
+			require.Equal(rt, actionLines(p.rows(target)), actionLines(l.Changed), "%d to %d %s", first, last, path)
 			require.Empty(rt, l.Problems)
 			require.Zero(rt, l.Since)
 			if options == nil && len(l.Changed) > 0 {

@@ -19,9 +19,10 @@ type moves struct {
 	// formerName is its name there in that state, if it had one, and renaming the transaction that took that away.
 	formerName string
 	renaming   *browse.Change
-	// formerPlaces are those that it has left, the last one first. removal took it from that one; nil: in a gap.
+	// formerPlaces are those that it has left, the last one first.
 	formerPlaces []place
-	removal      *browse.Change
+	// removals are the transactions that took it from these, the last one first; nil for one in a gap.
+	removals []*browse.Change
 	// firstPlace is the one in the oldest state that was read. Only noteFirstPlaces sets it.
 	firstPlace place
 	// wentWithFolder reports that it was in its container when that was deleted.
@@ -155,6 +156,29 @@ func (s *workSearch) noteFirstPlaces(ctx context.Context) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// withMoves adds the moves that the containers of an item show. Only some items store their name and their container.
+func (it *workItem) withMoves(all actions) actions {
+	for _, c := range append(slices.Clip(it.removals), it.renaming) {
+		if c != nil {
+			all = all.with(Action{Kind: browse.Moved}, c)
+		}
+	}
+	return all
+}
+
+// formerPath returns the path from which an item was moved, "" if that is not known.
+func (it *workItem) formerPath() string {
+	switch {
+	case it.firstPlace.folder != nil:
+		return it.firstPath()
+	case it.formerPlaces != nil:
+		return it.formerPlaces[0].path()
+	case it.formerName != "":
+		return place{it.folder, it.formerName}.path()
+	}
+	return ""
 }
 
 // firstPath returns the path of an item in the oldest state that was read, as far as that is known.

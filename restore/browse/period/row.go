@@ -24,7 +24,7 @@ func (s *workSearch) add(ctx context.Context, it *workItem, v graph.View) error 
 		s.beginEdits(ctx, it, row)
 	}
 	// If it was written, an earlier window that finds it moved does not have its last state.
-	isUnchanged := it.edits == nil || s.packedTo == 0 && it.edits.isNothing(row)
+	isUnchanged := it.edits == nil || s.packedTo == 0 && it.edits.isNothing()
 	if ctx.Err() != nil || isUnchanged && !it.isGone && !it.hasArrived {
 		it.edits = nil
 		return ctx.Err()
@@ -52,7 +52,7 @@ func (s *workSearch) tooMany() error {
 
 // describe completes a row with the item as a view has it.
 func (s *workSearch) describe(ctx context.Context, v graph.View, row *ChangedItem) (isCatalog bool) {
-	edit, warnings := row.LastChange, s.answer.Warnings
+	warnings := s.answer.Warnings
 	c := s.answer.ReadItem(ctx, v, &row.Item, s.isZope, content.Brief)
 	if c != nil {
 		row.Files = itemFiles(row.Item, c)
@@ -60,7 +60,7 @@ func (s *workSearch) describe(ctx context.Context, v graph.View, row *ChangedIte
 		row.uid = c.Value.UID()
 		row.isRestorable = browse.IsRestorable(v, c.Value)
 	}
-	row.LastChange, s.answer.Warnings = edit, warnings // those of a listing are about its own last edit
+	s.answer.Warnings = warnings // those of a listing are about its own last edit
 	row.DropPartialSize()
 
 	for range v.Members(ctx, row.OID, s.isZope) {
@@ -119,46 +119,33 @@ func (s *workSearch) changedItems(isChosen func(*workItem) bool) (rows []Changed
 // changedItem returns the row of an item that has one. isChanged is false if the item is as it was.
 func (it *workItem) changedItem() (row ChangedItem, isChanged bool) {
 	row = *it.row
-	row.Users = slices.Clone(row.Users)
 	if it.isGone {
 		row.Kind = browse.Deleted
-		row.credit(it.removal)
+		row.setActions(actions{}.with(Action{Kind: browse.Deleted}, it.removals[0]))
 		return row, true
 	}
 
+	var all actions
 	row.Kind = browse.Changed
 	if it.edits != nil {
-		it.edits.complete(&row)
+		all = it.edits.complete(&row)
 	}
-	if row.Kind == browse.Created || !it.hasArrived {
-		return row, row.Kind != browse.Changed || row.LastChange != nil
+	if it.hasArrived {
+		all = it.withMoves(all)
+	}
+	if it.hasArrived && row.Kind != browse.Created {
+		row.Kind = browse.Moved
+		row.FormerPath = it.formerPath()
+	}
+	if row.Kind == browse.Changed && all == nil {
+		return row, false
 	}
 
-	row.Kind = browse.Moved
-	if it.formerPlaces != nil {
-		row.FormerPath = it.formerPlaces[0].path()
-		row.credit(it.removal)
-	} else if it.formerName != "" {
-		row.FormerPath = place{it.folder, it.formerName}.path()
-		if row.LastChange == nil { // it does not store its name
-			row.credit(it.renaming)
-		}
+	isExplained := all.has(row.Kind) || all != nil && row.Kind != browse.Created && row.Kind != browse.Moved
+	if !isExplained {
+		all = all.with(Action{Kind: row.Kind}, nil)
 	}
-	if it.firstPlace.folder != nil {
-		row.FormerPath = it.firstPath()
-	}
+	row.setActions(all)
+	row.noteFormerPath()
 	return row, true
-}
-
-// credit counts a transaction as work on the item. c is nil if the transaction is not known.
-func (it *ChangedItem) credit(c *browse.Change) {
-	if c == nil {
-		return
-	}
-	if it.LastChange == nil || c.TID > it.LastChange.TID {
-		it.LastChange = c
-	}
-	if c.User != "" && !slices.Contains(it.Users, c.User) {
-		it.Users = append(it.Users, c.User)
-	}
 }

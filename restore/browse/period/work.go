@@ -27,6 +27,8 @@ type ChangedItem struct {
 	FormerPath string   `json:"former_path,omitempty"`
 	Changed    []string `json:"changed_attributes"`
 	Users      []string `json:"users"` // of the transactions that count
+	// Actions say which user did what, in the order of their last transactions.
+	Actions []Action `json:"item_actions"`
 	// Commands get the item out. The caller sets them.
 	Commands []string `json:"commands"`
 	browse.Restoration

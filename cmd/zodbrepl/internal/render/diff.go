@@ -9,6 +9,7 @@ import (
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/internal/text/worddiff"
 	"zodbrepl/restore/browse"
+	"zodbrepl/restore/browse/content"
 	"zodbrepl/restore/browse/itemhistory"
 	"zodbrepl/restore/browse/statediff"
 )
@@ -33,6 +34,8 @@ func (p *diffPrinter) revision(r itemhistory.Revision, users Users) {
 	title := users.Change(r.Change) + " (transaction " + r.TID.String() + ")"
 	if r.Kind == browse.Created {
 		title += ": created"
+	} else if r.ReviewState != "" {
+		title += ": " + transitionText(r.ReviewState)
 	}
 	p.WriteString(p.screen.Paint(ui.Bold, plain.Line(title)) + "\n")
 
@@ -50,7 +53,9 @@ func (p *diffPrinter) revision(r itemhistory.Revision, users Users) {
 	}
 
 	for _, d := range r.Diff.Differences {
-		p.difference(d)
+		if r.ReviewState == "" || !content.IsPermission(d.Attribute) { // they follow from the review state
+			p.difference(d)
+		}
 	}
 	if r.Diff.Omitted > 0 {
 		plain.Fprintf(p, "  %s left out: a revision gets at most %d KiB\n",
