@@ -5,6 +5,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/site"
 	"zodbrepl/cmd/zodbrepl/internal/sitescript"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/browse"
 )
@@ -14,8 +15,11 @@ func (o *objectOptions) restoreCommand(a app.Advisor, name, at string, from brow
 	if name == "" {
 		return ""
 	}
+	return o.suggestScript(a, sitescript.RestoreItem(name, "--at", at), from)
+}
 
-	c := sitescript.RestoreItem(name, "--at", at)
+// suggestScript returns a command of restore_item.py with the options that select the backups.
+func (o *objectOptions) suggestScript(a app.Advisor, c fault.Command, from browse.Origin) string {
 	if from.Data == "" {
 		return o.suggest(a, c, from)
 	}
@@ -27,25 +31,41 @@ func (o *objectOptions) restoreCommand(a app.Advisor, name, at string, from brow
 	return a.Complete(c).String()
 }
 
-// printScript prints the command of a script, and explains its placeholders. Other programs read the rows of a pipe,
-// so the command then goes to stderr.
-func printScript(out *ui.Console, purpose, command string, notes ...string) {
+// scriptCommands are the commands of restore_item.py that follow a result.
+type scriptCommands struct {
+	reverts []string
+	restore string // "": there is none
+	// isRestoreForm reports that restore has the placeholders PATH and MOMENT.
+	isRestoreForm bool
+}
+
+// print prints the commands, and explains their placeholders. Other programs read the rows of a pipe, so the commands
+// then go to stderr.
+func (s scriptCommands) print(out *ui.Console) {
 	w := out.Stderr
 	if ui.IsTerminal(out.Stdout) {
 		w = out.Stdout
 	} else if out.LogFormat == "json" {
 		return
 	}
-
-	plain.Fprintf(w, "%s:\n  %s\n", purpose, command)
-	for _, note := range append(notes, sitescript.RestoreItem().Notes()...) {
-		plain.Fprintf(w, "  %s\n", note)
+	if out.JSON || s.reverts == nil && s.restore == "" {
+		return
 	}
-}
 
-// printRestore prints the command that puts deleted items back into Plone, unless it is empty.
-func printRestore(out *ui.Console, command string, notes ...string) {
-	if command != "" {
-		printScript(out, "to put a deleted item back into the running Plone", command, notes...)
+	if s.reverts != nil {
+		plain.Fprintf(w, "to revert these and later edits and deletions in the running Plone (try --dry-run):\n")
+	}
+	for _, command := range s.reverts {
+		plain.Fprintf(w, "  %s\n", command)
+	}
+	if s.restore != "" {
+		plain.Fprintf(w, "to put a deleted item back into the running Plone:\n  %s\n", s.restore)
+	}
+	if s.isRestoreForm {
+		plain.Fprintf(w, "  repeat PATH --at MOMENT for further rows; for an item that was deleted with a folder, "+
+			"give that folder\n")
+	}
+	for _, note := range sitescript.RestoreItem().Notes() {
+		plain.Fprintf(w, "  %s\n", note)
 	}
 }

@@ -23,11 +23,9 @@ type rowPrinter struct {
 	progress *ui.StepProgress
 	hasBegun bool
 
-	origin browse.Origin // of the answer
-	footer lostwork.Footer
-
-	restore         string // the command that puts the first deleted item back
-	hasOtherRestore bool   // another row needs a different one
+	origin  browse.Origin // of the answer
+	footer  lostwork.Footer
+	scripts scriptCommands
 }
 
 func newRowPrinter(o *objectOptions, out *ui.Console) *rowPrinter {
@@ -60,8 +58,10 @@ func (p *rowPrinter) print(a *browse.Answer, rows func(io.Writer, render.Users))
 // addCommands ends a row, and keeps its commands for printCommands. restore may be empty.
 func (p *rowPrinter) addCommands(row io.Writer, c fault.Command, line, restore string) {
 	p.footer.Add(row, lostwork.RowCommand{Command: c, Line: line})
-	p.restore = cmp.Or(p.restore, restore)
-	p.hasOtherRestore = p.hasOtherRestore || restore != "" && restore != p.restore
+	p.scripts.restore = cmp.Or(p.scripts.restore, restore)
+	if restore != "" && restore != p.scripts.restore {
+		p.scripts.isRestoreForm = true
+	}
 }
 
 // printCommands prints each kind of command of the printed rows once. The rows of a search that failed have them too.
@@ -71,12 +71,10 @@ func (p *rowPrinter) printCommands() {
 		return o.suggestWithChains(advisor, form, p.origin)
 	})
 
-	if !p.hasOtherRestore {
-		printRestore(p.out, p.restore)
-		return
+	if p.scripts.isRestoreForm {
+		p.scripts.restore = o.restoreCommand(advisor, "PATH", "MOMENT", p.origin)
 	}
-	printRestore(p.out, o.restoreCommand(advisor, "PATH", "MOMENT", p.origin),
-		"repeat PATH --at MOMENT for further rows; for an item that was deleted with a folder, give that folder")
+	p.scripts.print(p.out)
 }
 
 // end prints the summary and the notes, or the result as JSON. It returns the error of an incomplete answer.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -21,7 +22,7 @@ import (
 )
 
 func lsCommand() *app.Command {
-	return lookCommand(&app.Command{
+	c := lookCommand(&app.Command{
 		Name:  "ls",
 		Usage: "list a folder as it is or was, or what was changed or deleted",
 		Text: `Lists the items in a folder, with their type, their title, the size of their
@@ -32,6 +33,9 @@ At a terminal, the content of a site comes before its tools.
 moment and up to --at, with their users. PATH selects those that are or were
 below it. Comments, portlets, catalogs and most settings do not count. For
 the time before the last pack, it reads the earlier chains of all copies.
+For Plone and without --at, the command that reverts the listed changes
+follows; in a pipe, it goes to stderr. With --user, a deleted item counts
+only for the account that deleted it.
 
 --deleted lists what was removed anywhere below the folder, the last first.
 Below the list are the commands that export an item and put it back into
@@ -41,20 +45,25 @@ all copies for the time before the last pack; --since ends that search.
 For a file that rejoin has saved, and without PATH, ls also lists the items
 that the lost transactions changed, with the commands that get them out.`,
 		Example: "zodbrepl ls /Plone/news --at 'last tuesday' -r /var/backups/zodb",
-		Usual:   "repository data at deleted since",
+		Usual:   "repository data at deleted since user",
 		Options: func() app.Options { return &lsOptions{} },
 		Run:     app.Each(runLs),
 	})
+	c.Unused = append(c.Unused, app.Unused{Options: "user", Why: "needs --since or --deleted",
+		When: func(v *app.Values) bool { return v.Text("since") == "" && !v.IsOn("deleted") }})
+	return c
 }
 
 type lsOptions struct {
 	objectOptions
 	deleted bool
+	user    string
 }
 
 func (o *lsOptions) Flags() []cli.Flag {
 	return o.objectFlags(app.BoolFlag(&o.deleted, "deleted", "list what was removed below the folder"),
-		o.sinceFlag("list what was changed, or with --deleted what was removed,"))
+		o.sinceFlag("list what was changed, or with --deleted what was removed,"),
+		app.TextFlag(&o.user, "user", "", "with --since or --deleted, list only what the login or user id `NAME` did"))
 }
 
 // lsDocument is the result of each form of ls in JSON.
@@ -65,14 +74,19 @@ type lsDocument struct {
 	// Since is the transaction before which removals or changes may be missing; 0: all that were asked for are known.
 	Since filestorage.TID `json:"known_since_tid,omitzero"`
 	Lost  *period.Work    `json:"lost_work,omitempty"`
+	// RevertCommands undo the changes of --since in the running Plone, one for each site.
+	RevertCommands []string `json:"revert_commands,omitempty"`
 }
 
 func runLs(ctx context.Context, o *lsOptions, out *ui.Console) error {
+	if o.Given["user"] && strings.TrimSpace(o.user) == "" {
+		return fault.New(fault.Usage, "ls: --user is empty").Remedy("give a login or a user id")
+	}
 	if o.deleted {
-		return listDeleted(ctx, &o.objectOptions, out)
+		return listDeleted(ctx, o, out)
 	}
 	if o.since != "" {
-		return listChanges(ctx, &o.objectOptions, out)
+		return listChanges(ctx, o, out)
 	}
 
 	var l lsDocument

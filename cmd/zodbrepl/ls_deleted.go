@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"slices"
 
 	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/cmd/zodbrepl/internal/render"
@@ -16,7 +17,7 @@ import (
 )
 
 // listDeleted is ls --deleted.
-func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
+func listDeleted(ctx context.Context, o *lsOptions, out *ui.Console) error {
 	addCommands := func(all []inventory.Removal) {
 		advisor := o.Advisor()
 		for i, r := range all {
@@ -28,12 +29,20 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 
 	var l inventory.Removals
 	printed := 0
-	p := newRowPrinter(o, out)
+	filter := browse.UserFilter{Name: o.user}
+	ofUser := func(a *browse.Answer, all []inventory.Removal) []inventory.Removal {
+		isOfOther := func(r inventory.Removal) bool { return !filter.Selects(r.By, a.Logins) }
+		return slices.DeleteFunc(all, isOfOther)
+	}
+
+	p := newRowPrinter(&o.objectOptions, out)
 	defer p.printCommands()
 	o.HasOneAttempt = true // it would go on past a damaged file
 	err := o.look(ctx, p.progress, true, func(r browse.Request) (err error) {
+		r.User = o.user
 		l, err = inventory.Removed(ctx, r, func(a *browse.Answer, some []inventory.Removal) error {
 			return p.print(a, func(w io.Writer, users render.Users) {
+				some = ofUser(a, some)
 				addCommands(some)
 				printRemovals(w, some, users, p)
 				printed += len(some)
@@ -45,6 +54,8 @@ func listDeleted(ctx context.Context, o *objectOptions, out *ui.Console) error {
 		return err
 	}
 
+	l.Removed = ofUser(&l.Answer, l.Removed)
+	filter.Explain(&l.Answer)
 	if out.JSON {
 		addCommands(l.Removed)
 	}

@@ -7,17 +7,19 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/lostwork"
 	"zodbrepl/cmd/zodbrepl/internal/render"
+	"zodbrepl/cmd/zodbrepl/internal/sitescript"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage/moment"
 	"zodbrepl/internal/fault"
 	"zodbrepl/internal/text/plain"
 	"zodbrepl/restore/browse"
 	"zodbrepl/restore/browse/period"
+	"zodbrepl/restore/browse/timeline"
 )
 
 // listChanges is ls --since without --deleted.
-func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
-	p := newRowPrinter(o, out)
+func listChanges(ctx context.Context, o *lsOptions, out *ui.Console) error {
+	p := newRowPrinter(&o.objectOptions, out)
 	defer p.printCommands()
 	printRows := func(l *period.Listing, rows []period.ChangedItem) error {
 		isFirst := !p.hasBegun
@@ -36,6 +38,7 @@ func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	var l period.Listing
 	o.HasOneAttempt = true // rows may have been printed
 	err := o.look(ctx, p.progress, true, func(r browse.Request) error {
+		r.User = o.user
 		err := o.refuseFuture(ctx, r)
 		if err == nil {
 			l, err = period.List(ctx, r, printRows)
@@ -49,16 +52,35 @@ func listChanges(ctx context.Context, o *objectOptions, out *ui.Console) error {
 	if out.JSON {
 		o.addChangeCommands(&l, l.Changed)
 	}
+	p.scripts.reverts = o.revertCommands(&l)
 	count := fault.Count(len(l.Changed), "item")
-	document := lsDocument{Listing: browse.Listing{Answer: l.Answer}, Span: l.Span, Since: l.Since}
+	document := lsDocument{Listing: browse.Listing{Answer: l.Answer}, Span: l.Span, Since: l.Since,
+		RevertCommands: p.scripts.reverts}
 	return p.end(document, &l.Answer, count+" changed (not counting comments, portlets, catalogs and most settings)")
+}
+
+// revertCommands returns the commands that undo the changes of a listing. The script reverts all changes up to now, so
+// there is none for a period that --at ends, or for a saved file, whose changes the site does not have.
+func (o *lsOptions) revertCommands(l *period.Listing) (commands []string) {
+	if o.at != "" || timeline.SavedAt(o.Data) != nil {
+		return nil
+	}
+
+	for _, path := range l.Reversal.Paths {
+		args := []any{path, "--revert", "--at", "before:" + l.Reversal.FirstTID.String()}
+		if o.user != "" {
+			args = append(args, "--user", o.user)
+		}
+		commands = append(commands, o.suggestScript(o.Advisor(), sitescript.RestoreItem(args...), l.Origin))
+	}
+	return commands
 }
 
 // refuseFuture returns an error if --since is a time that has not come yet. A tid may be from a clock that is ahead.
 func (o *objectOptions) refuseFuture(ctx context.Context, r browse.Request) error {
 	now := app.HostNow(ctx)
-	_, notTID := moment.ParseTID(o.since)
-	if notTID == nil || !r.Since.Time().After(now) {
+	v, _ := moment.Parse(o.since, now) // the request has been made of it
+	if v.TID != 0 || v.Name != "" || !r.Since.Time().After(now) {
 		return nil
 	}
 	return fault.New(fault.Usage, "%s: --since %q is in the future: it is now %s", o.Command, o.since,

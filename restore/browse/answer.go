@@ -29,6 +29,8 @@ type Request struct {
 	OID  *filestorage.OID // in place of Path
 	// Since leaves out the transactions up to this one, of a question about a period.
 	Since filestorage.TID
+	// User selects the changes of one account in a period, by its user id or its login; "": those of all.
+	User string
 	// IsBlobsGuessed reports that nobody has said that the blob directory is that of the Data.fs.
 	IsBlobsGuessed bool
 	// HasToolsLast makes List pass on the tools of a site after its content.
@@ -66,6 +68,8 @@ type Answer struct {
 	worst        error
 	interruption error // nil: the search has come to its end
 	logins       loginSearch
+	// needsAllLogins makes the answer look up the logins of all users, and not only of those whose id is a UUID.
+	needsAllLogins bool
 }
 
 // Change is a transaction.

@@ -11,7 +11,7 @@ import (
 	"zodbrepl/restore/browse/graph"
 )
 
-// Login is the name with which somebody logs in whose user id is a UUID.
+// Login is the name with which somebody logs in, if that differs from the user id.
 type Login struct {
 	User  string `json:"user"` // as transactions have it: the path of a site, a space, and the user id
 	Login string `json:"login"`
@@ -20,7 +20,7 @@ type Login struct {
 // Logins are those of the users of an answer, as far as they are known.
 type Logins []Login
 
-// Replace returns a user with the login in place of the UUID, and any other user as it is.
+// Replace returns a user with the login in place of the user id, and any other user as it is.
 func (all Logins) Replace(user string) string {
 	i := slices.IndexFunc(all, func(l Login) bool { return l.User == user })
 	if i < 0 {
@@ -28,6 +28,9 @@ func (all Logins) Replace(user string) string {
 	}
 	return user[:strings.LastIndex(user, " ")+1] + all[i].Login
 }
+
+// userID returns the user of a transaction without the path of its site.
+func userID(user string) string { return user[strings.LastIndex(user, " ")+1:] }
 
 // maxLogins is how many users of an answer are looked up.
 const maxLogins = 1000
@@ -60,7 +63,7 @@ func (a *Answer) AddLogin(user string, t *filestorage.Transaction) {
 	if s.find == nil || s.tried[user] || len(s.tried) == maxLogins || a.Logins.Replace(user) != user {
 		return
 	}
-	if uuid.Validate(user[strings.LastIndex(user, " ")+1:]) != nil {
+	if uuid.Validate(userID(user)) != nil && !a.needsAllLogins {
 		return
 	}
 	s.tried[user] = true

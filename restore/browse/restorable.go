@@ -9,9 +9,17 @@ import (
 
 // IsRestorable reports whether restore_item.py can put an object back: it is Dexterity content in a Plone of Python 3.
 func IsRestorable(v graph.View, x graph.Value) bool {
-	if x.Text("_plone.uuid") == "" || x.Text("portal_type") == "Plone Site" || x.Class() == ploneSite {
-		return false
-	}
+	return x.Text("_plone.uuid") != "" && !isPloneSite(x) && isOfPython3(v)
+}
+
+// IsRevertibleSite reports whether restore_item.py can revert the items of an object: it is a Plone site of Python 3.
+func IsRevertibleSite(v graph.View, x graph.Value) bool { return isPloneSite(x) && isOfPython3(v) }
+
+func isPloneSite(x graph.Value) bool {
+	return x.Text("portal_type") == "Plone Site" || x.Class() == ploneSite
+}
+
+func isOfPython3(v graph.View) bool {
 	magic, err := v.File().Magic()
 	return err == nil && magic != "FS21"
 }

@@ -51,6 +51,7 @@ var skipsOverlaps = true
 // NewSearch returns a search that reports to an answer.
 func NewSearch(r Request, a *Answer) *Search {
 	s := &Search{Request: r, Answer: a, Name: graph.NewName(r.Path, r.OID), maxExpanded: maxExpanded}
+	a.needsAllLogins = r.User != ""
 	s.Needs = &catalog.SearchNeeds{SkipsOverlaps: skipsOverlaps}
 	_, s.GoesOn = graph.ParseUID(r.Path) // unlike a path, a UID that a file does not have is rarely mistyped
 	told := 0

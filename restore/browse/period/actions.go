@@ -27,7 +27,7 @@ type Action struct {
 // actions are those of one item. Its methods do not change the receiver, so a copy of the slice is a snapshot.
 type actions []Action
 
-// with adds an action, and merges it with the same action of the same user. The transaction c is nil if it is not known.
+// with adds an action, or merges it with the same action of the same user. c is nil if the transaction is not known.
 func (all actions) with(a Action, c *browse.Change) actions {
 	if c != nil {
 		a.Change = *c
@@ -86,7 +86,8 @@ func (all actions) withEdit(c *browse.Change, earlier, later itemState, isZope b
 	isPlace := func(name string) bool { return name == "__parent__" || name == "__name__" || name == "id" && isZope }
 	if slices.ContainsFunc(changed, isPlace) {
 		all = all.with(Action{Kind: browse.Moved}, c)
-		changed = slices.DeleteFunc(changed, isPlace)
+		isOfMove := func(name string) bool { return isPlace(name) || name == "_owner" } // Zope's paste resets that
+		changed = slices.DeleteFunc(changed, isOfMove)
 	}
 	if len(changed) > 0 {
 		all = all.with(Action{Kind: browse.Changed, Changed: changed}, c)
@@ -126,4 +127,31 @@ func (it *ChangedItem) noteFormerPath() {
 	if first != nil {
 		first.FormerPath = it.FormerPath
 	}
+}
+
+// keepActionsOfUser restricts a row to the account that the request selects, and reports whether anything is left.
+func (s *workSearch) keepActionsOfUser(row *ChangedItem) bool {
+	if s.User == "" {
+		return true
+	}
+
+	var kept actions
+	row.Changed = nil
+	for _, a := range row.Actions {
+		if s.users.Selects(a.Change, s.answer.Logins) {
+			kept = append(kept, a)
+			row.Changed = union(row.Changed, a.Changed)
+		}
+	}
+	row.setActions(kept)
+
+	switch {
+	case kept.has(row.Kind):
+	case kept.has(browse.Moved):
+		row.Kind = browse.Moved
+	default:
+		row.Kind = browse.Changed
+		row.FormerPath = ""
+	}
+	return kept != nil
 }

@@ -76,6 +76,18 @@ func TestEachActionHasItsOwnUser(t *testing.T) {
 	}
 }
 
+func TestAnAccountsEditIsFoundHoweverManyFollowIt(t *testing.T) {
+	s := NewSite(t)
+	after := s.Store("creator", Item(Page, "title", 0))
+	s.Store("Plone eve", Item(Page, "title", 0, "text", "spam"))
+	for i := range maxEdits + 1 {
+		s.Store("Plone steve", Item(Page, "title", i%2))
+	}
+
+	l := changesOf(s, "", after, func(r *browse.Request) { r.User = "eve" })
+	require.Equal(t, []string{"changed by Plone eve: [text]"}, actionTexts(l.Changed))
+}
+
 func TestTheAttributesOfAnActionStayWithinTheirLimit(t *testing.T) {
 	var many []string
 	for i := range browse.MaxListed {

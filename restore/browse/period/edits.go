@@ -160,7 +160,8 @@ func (s *workSearch) rewind(ctx context.Context, it *workItem, row *ChangedItem,
 	}
 
 	isPacked := oldest.newest.TID > s.Since
-	if e.kind == browse.Changed && row.Changed == nil && !isPacked { // all edits were taken back
+	isTakenBack := e.kind == browse.Changed && row.Changed == nil && !isPacked
+	if isTakenBack && s.User == "" { // the edits of one account are listed even if others have undone them
 		e.actions = nil
 		return
 	}
@@ -188,7 +189,7 @@ func (s *workSearch) creditEdits(ctx context.Context, it *workItem, later itemSt
 		if !isKept {
 			return
 		}
-		if e.revisions == maxEdits {
+		if e.revisions == maxEdits && s.User == "" {
 			e.actions = e.actions.with(Action{Kind: browse.Unknown}, nil)
 			return
 		}

@@ -17,7 +17,8 @@ type Listing struct {
 	browse.Answer
 	*Span
 	// Since is the transaction before which changes may be missing; 0: all that were asked for are known.
-	Since filestorage.TID `json:"known_since_tid,omitzero"`
+	Since    filestorage.TID `json:"known_since_tid,omitzero"`
+	Reversal Reversal        `json:"-"`
 }
 
 // Span has the items that were changed after the tid After, and up to the last transaction of its Listing.
@@ -31,6 +32,7 @@ var maxChanges = 20_000
 
 // List lists the items that were created, changed, moved or deleted after Request.Since: all of them, or those that
 // are or were below the object of the request. It reads the earlier chains until it has the state at Since.
+// With Request.User, a row has only the actions of that account, and those whose transaction is not known.
 //
 // It calls each with every row once, in sorted batches: before it reads another file, with the creations and deletions
 // that it has found, and at its end with the rest. The result has all rows.
@@ -51,8 +53,14 @@ func List(ctx context.Context, r browse.Request, each func(*Listing, []ChangedIt
 	}
 	q.Since = cmp.Or(q.Since, q.reached)
 	q.Changed = q.work.changedItems(func(*workItem) bool { return true })
+	if q.Reversal.FirstTID != 0 {
+		q.Reversal.Paths = q.work.pathsToRevert(q.Changed)
+	}
+
+	err = q.pass(func(*workItem) bool { return true })
+	q.work.users.Explain(&q.Answer)
 	q.dropOtherLogins()
-	return q.Listing, q.pass(func(*workItem) bool { return true })
+	return q.Listing, err
 }
 
 // changeSearch is one call of List.
@@ -129,8 +137,11 @@ func (q *changeSearch) readWindow(ctx context.Context, f *timeline.File, w windo
 		return err
 	}
 	q.noteLimits(w)
+	if w.packedTo == 0 {
+		q.Reversal.FirstTID, err = w.firstTID()
+	}
 
-	if q.work.isRestricted && q.work.target == nil {
+	if err == nil && q.work.isRestricted && q.work.target == nil {
 		err = q.findTarget(ctx, *f, w)
 	}
 	if err != nil || q.work.isRestricted && q.work.target == nil && w.packedTo == 0 {

@@ -18,7 +18,7 @@ func (s *workSearch) add(ctx context.Context, it *workItem, v graph.View) error 
 	if it.isGone {
 		at = it.formerPlaces[0]
 	}
-	row := &ChangedItem{Item: browse.Item{Name: at.name, Path: at.path(), OID: it.oid}}
+	row := &ChangedItem{Item: browse.Item{Name: at.name, Path: at.path(), OID: it.oid}, item: it}
 
 	if s.windows == 1 && !it.isGone {
 		s.beginEdits(ctx, it, row)
@@ -100,7 +100,7 @@ func (s *workSearch) changedItems(isChosen func(*workItem) bool) (rows []Changed
 		if it.isGone && row.BackAs == 0 && row.isRestorable {
 			row.ScriptName = browse.ScriptName(row.Path, row.OID, row.HadPath)
 		}
-		if isChanged {
+		if isChanged && s.keepActionsOfUser(&row) {
 			rows = append(rows, row)
 		}
 	}

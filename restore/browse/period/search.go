@@ -36,6 +36,7 @@ type workSearch struct {
 	departures departures
 
 	scope
+	users       browse.UserFilter
 	limit, rows int
 	unseen      int // items with changes that may not be seen
 	visited     int64
@@ -80,6 +81,7 @@ type workItem struct {
 	members []member     // of its last state, for the earlier windows
 	// isFolder reports that the earlier windows are searched for the members that it has lost.
 	isFolder bool
+	isSite   bool // it is a Plone site that restore_item.py can revert
 	moves
 	scoped
 }
@@ -99,7 +101,8 @@ func (p place) path() string {
 
 // newWorkSearch returns a search of all items, which describes at most limit of them.
 func newWorkSearch(r browse.Request, a *browse.Answer, limit int) *workSearch {
-	return &workSearch{Request: r, answer: a, limit: limit, open: map[filestorage.OID]*workItem{}}
+	return &workSearch{Request: r, answer: a, limit: limit, open: map[filestorage.OID]*workItem{},
+		users: browse.UserFilter{Name: r.User}}
 }
 
 // item returns the item that has an oid in the window.
@@ -198,6 +201,7 @@ func (s *workSearch) visit(ctx context.Context, it *workItem, depth int) error {
 	if s.fails(ctx, it, err) || s.isCatalog(ctx, it, x) {
 		return ctx.Err()
 	}
+	it.isSite = s.isZope && browse.IsRevertibleSite(s.end, x)
 	if it.isBelow && x.MayHaveUnlisted() {
 		s.answer.WarnOfUnlisted(ctx, s.end, it.path(), it.oid, s.isZope)
 	}

@@ -44,6 +44,7 @@ type ChangedItem struct {
 	// BackAs is the oid of the copy of a deleted item that was imported or restored since; 0: there is none.
 	BackAs filestorage.OID `json:"-"`
 
+	item         *workItem
 	uid          string
 	isRestorable bool
 }
@@ -54,7 +55,7 @@ func (it ChangedItem) IsGone() bool { return it.Kind == browse.Deleted && it.Bac
 // Limits of a Work.
 const (
 	maxChangedItems = 100_000
-	maxEdits        = 200 // revisions of one item that are read for their users
+	maxEdits        = 200 // revisions of one item that are read for their users, unless Request.User selects one
 )
 
 // WorkSince returns the work after Request.Since in Request.Data. It reads no catalog. Whatever fails is a problem of

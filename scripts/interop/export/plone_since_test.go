@@ -4,6 +4,7 @@ package export
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,6 +17,46 @@ import (
 	"zodbrepl/restore/browse/period"
 	"zodbrepl/scripts/interop/built"
 )
+
+func TestTheActionsOfPloneAreNamedAsEditorsKnowThem(t *testing.T) {
+	testkit.Long(t, "it needs Plone")
+	t.Parallel()
+	python, home := interpreter(t, ".venvplone/bin/python"), t.TempDir()
+	built.CopyPloneSite(t, root, home)
+	run(t, python, "plone_site.py", "facts", home)
+	site := servePlone(t, python, home)
+
+	type object = map[string]any
+	const folder = "/Volto/section-0"
+	data := "--data=" + home + "/Data.fs"
+	site.rest(http.MethodPost, "/section-0", object{"@type": "Document", "id": "offer", "title": "Offer"})
+	since := "--since=" + ask[browse.Listing](t, "ls", data).LastTID.String()
+	site.rest(http.MethodPost, "/section-0/offer/@workflow/publish", object{})
+	site.rest(http.MethodPost, "/section-0/offer/@sharing", object{"entries": []any{
+		object{"id": "Reviewers", "type": "group", "roles": object{"Editor": true}}}})
+	site.rest(http.MethodPost, "/section-1/@move", object{"source": folder + "/report-0.pdf"})
+	site.rest(http.MethodPatch, "/section-0/article-0", object{"id": "renamed"})
+
+	listed := string(run(t, binary, "ls", "/Volto", since, data))
+	require.Regexp(t, `/offer .*\n  set to "published" by admin, .*\n  changed by admin, .*sharing`, listed)
+	require.Regexp(t, `\n  moved from /Volto/section-0/report-0.pdf by admin, .*\n3 items`, listed)
+	require.Regexp(t, `/renamed .*\n  moved from /Volto/section-0/article-0 by admin`, listed)
+
+	history := string(run(t, binary, "show", folder+"/offer", "--history", since, data))
+	diff := string(run(t, binary, "show", folder+"/offer", "--diff", since, data))
+	t.Log(history, diff)
+	require.NotContains(t, listed+history, "workflow_history")
+	for _, shown := range []string{listed, history, diff} {
+		require.Contains(t, shown, `set to "published"`)
+		require.NotRegexp(t, "_Permission|permissions", shown)
+	}
+
+	l := ask[struct {
+		Commands []string `json:"revert_commands"`
+	}](t, "ls", since, "--user=admin", data)
+	require.Len(t, l.Commands, 1)
+	require.Regexp(t, "restore_item.py /Volto --revert --at before:[0-9a-f]{16} --user admin", l.Commands[0])
+}
 
 func TestTheChangesOfPloneAreListedAcrossItsPacks(t *testing.T) {
 	testkit.Long(t, "it needs Plone")

@@ -56,7 +56,7 @@ func WithValueAndData(ctx context.Context, c *app.Common, v moment.Value, data s
 		})
 		c.ExactAt = moment.Value{TID: v.TID, Before: true}.String()
 	case v.Name != "":
-		v.TID, err = s.findName(ctx, v.Name)
+		v.TID, err = s.findName(ctx, "--at", v.Name)
 	}
 	if err != nil {
 		c.ExactAt = ""

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 
+	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/config"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
@@ -38,9 +40,18 @@ func (k *knownNames) add(ctx context.Context, src backend.Source, lineage string
 	return err
 }
 
-// findName returns the last transaction of a named moment. It reads the other copies only if the repository does not
-// have the name.
-func (s *search) findName(ctx context.Context, name string) (filestorage.TID, error) {
+// FindName returns the last transaction of the named moment that an option, such as "--since", has as its value.
+func FindName(ctx context.Context, c *app.Common, option, name string, log *slog.Logger) (filestorage.TID, error) {
+	s, err := newSearch(ctx, c, log)
+	if err != nil {
+		return 0, err
+	}
+	defer s.own.Close()
+	return s.findName(ctx, option, name)
+}
+
+// findName is FindName. It reads the other copies only if the repository does not have the name.
+func (s *search) findName(ctx context.Context, option, name string) (filestorage.TID, error) {
 	var known knownNames
 	unread := known.add(ctx, s.own, "")
 	found := repository.FindNames(known.all, name)
@@ -55,16 +66,16 @@ func (s *search) findName(ctx context.Context, name string) (filestorage.TID, er
 		return 0, ctx.Err()
 	}
 	if found == nil {
-		return 0, s.noSuchName(name, known, unread)
+		return 0, s.noSuchName(option, name, known, unread)
 	}
 	if unread != nil {
 		s.log.Warn("not all names of the repository can be read", "repository", s.own, "err", unread)
 	}
 	var texts, values []string
 	for _, m := range found {
-		if !slices.Contains(values, "--at "+m.TID.String()) {
+		if !slices.Contains(values, option+" "+m.TID.String()) {
 			texts = append(texts, fmt.Sprintf("%s by %s", catalog.MomentAt(m.TID), m.Host))
-			values = append(values, "--at "+m.TID.String())
+			values = append(values, option+" "+m.TID.String())
 		}
 	}
 	if len(values) > 1 {
@@ -75,7 +86,7 @@ func (s *search) findName(ctx context.Context, name string) (filestorage.TID, er
 }
 
 // noSuchName returns an error of kind Gap if every copy was read. Otherwise the name may exist.
-func (s *search) noSuchName(name string, known knownNames, unread error) error {
+func (s *search) noSuchName(option, name string, known knownNames, unread error) error {
 	var unknown []error
 	if unread != nil {
 		unknown = append(unknown, fmt.Errorf("%s: %w", s.own, unread))
@@ -92,7 +103,7 @@ func (s *search) noSuchName(name string, known knownNames, unread error) error {
 		names = append(names, m.Name)
 	}
 	if like := config.Closest(name, names); like != "" {
-		next = fault.Stepf("did you mean --at %s?\notherwise %s", fault.Quote("name:"+like), next)
+		next = fault.Stepf("did you mean %s %s?\notherwise %s", option, fault.Quote("name:"+like), next)
 	}
 	if unknown != nil {
 		return fault.New(nil, "it is not known whether a recovery point has the name %q", name).

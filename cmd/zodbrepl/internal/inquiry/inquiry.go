@@ -7,6 +7,7 @@ import (
 	"zodbrepl/cmd/zodbrepl/internal/app"
 	"zodbrepl/cmd/zodbrepl/internal/copysearch"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
+	"zodbrepl/filestorage"
 	"zodbrepl/filestorage/moment"
 	"zodbrepl/incremental/backend"
 	"zodbrepl/incremental/catalog"
@@ -18,7 +19,7 @@ import (
 // Options describe the question of a command.
 type Options struct {
 	Request   browse.Request // without its source and its moment
-	At, Since string         // as they were typed; Request has the tid of Since
+	At, Since string         // as they were typed; Ask gives Request the tid of Since
 
 	// IsSearch: without At, the question may begin in any copy that can be read.
 	IsSearch bool
@@ -46,6 +47,11 @@ func Ask(ctx context.Context, c *app.Common, p *ui.StepProgress, o Options,
 	q := &inquiry{Options: o, c: c, progress: p, question: question, others: copysearch.NewOthers(c, log)}
 	defer func() { err = q.others.Finish(ctx, err) }()
 
+	q.Request.Since, err = q.lastTIDBeforePeriod(ctx)
+	if err != nil {
+		return err
+	}
+
 	q.Request.Data = c.Data
 	if c.Data == "" && !c.IsRepositoryTyped && app.IsRegularFile(c.DB.Configured.Data) {
 		q.Request.Data = c.DB.Configured.Data
@@ -66,6 +72,31 @@ func Ask(ctx context.Context, c *app.Common, p *ui.StepProgress, o Options,
 		err = copysearch.WithValueAndData(ctx, c, v, q.Request.Data, p.Out, q.ask)
 	}
 	return q.withoutBackups(ctx, v, err)
+}
+
+// lastTIDBeforePeriod returns the tid after which the period of --since begins, 0 without that option.
+func (q *inquiry) lastTIDBeforePeriod(ctx context.Context) (filestorage.TID, error) {
+	if q.Since == "" {
+		return 0, nil
+	}
+
+	now := app.HostNow(ctx)
+	v, err := moment.Parse(q.Since, now)
+	switch {
+	case err != nil || v.Name == "":
+		v, err = moment.ParseStart(q.Since, now)
+	case q.c.Repository == "":
+		err = fault.New(fault.Usage, "%s: --since %q needs a repository", q.c.Command, q.Since).
+			Remedy("with --data, give a tid or a time")
+	default:
+		v.TID, err = copysearch.FindName(ctx, q.c, "--since", v.Name, q.Request.Log)
+	}
+
+	first, _ := v.Span()
+	if v.TID == 0 && !v.Before { // the period includes the first instant of a time
+		first--
+	}
+	return first, err
 }
 
 // ask puts the question to a copy, or with nil to Data.fs.
