@@ -45,7 +45,7 @@ all copies for the time before the last pack; --since ends that search.
 For a file that rejoin has saved, and without PATH, ls also lists the items
 that the lost transactions changed, with the commands that get them out.`,
 		Example: "zodbrepl ls /Plone/news --at 'last tuesday' -r /var/backups/zodb",
-		Usual:   "repository data at deleted since user",
+		Usual:   "repository data at deleted since",
 		Options: func() app.Options { return &lsOptions{} },
 		Run:     app.Each(runLs),
 	})

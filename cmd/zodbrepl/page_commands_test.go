@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http/httptest"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,9 +30,9 @@ func TestTheCommandOfThePageLeadsToEachItemOfADeletion(t *testing.T) {
 	command := regexp.MustCompile(`<code>zodbrepl (.*?)</code>`).FindStringSubmatch(found.Body.String())
 	require.NotNil(t, command, found.Body.String())
 
-	exports := regexp.MustCompile(`zodbrepl (export .*)`).FindAllStringSubmatch(s.run(0, command[1]), -1)
+	exports := s.jsonCommands(command[1])
 	require.Len(t, exports, 2)
 	for _, export := range exports {
-		s.run(0, export[1])
+		s.run(0, strings.TrimPrefix(export, "zodbrepl "))
 	}
 }

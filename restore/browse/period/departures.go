@@ -100,8 +100,12 @@ func (s *workSearch) followDepartures(ctx context.Context) error {
 // noteDeparture adds a former place to an item, and reports whether that is the last one that it has left.
 func (s *workSearch) noteDeparture(it *workItem, d leaving) (isLast bool) {
 	isLast = it.formerPlaces == nil
+	hasLeftLater := slices.ContainsFunc(it.formerPlaces, func(p place) bool { return p.folder == d.from.folder })
 	if !slices.Contains(it.formerPlaces, d.from) {
 		it.formerPlaces = append(it.formerPlaces, d.from)
+	}
+	if hasLeftLater { // a window shows only the last departure from a container; a pack must not change the result
+		return false
 	}
 
 	var removal *browse.Change

@@ -279,9 +279,17 @@ func (p editedPeriod) row(i int) (row ChangedItem) {
 		return func(st editedState) bool { return st.item == i && slices.Contains(actions, st.action) }
 	}
 	edits := p.actions(browse.Changed, isOneOf("title", "text", "file", tile))
+	left := map[int]bool{} // only the last departure from each folder is found
+	var found []editedState
+	for n, st := range before {
+		if folder := st.items[i].folder; !left[folder] {
+			left[folder] = true
+			found = append(found, after[n])
+		}
+	}
 	moves := func() []Action {
 		return p.actions(browse.Moved, func(st editedState) bool {
-			return slices.ContainsFunc(after, func(move editedState) bool { return move.tid == st.tid })
+			return slices.ContainsFunc(found, func(move editedState) bool { return move.tid == st.tid })
 		})
 	}
 
@@ -313,8 +321,10 @@ func (p editedPeriod) row(i int) (row ChangedItem) {
 
 	row.Kind, row.FormerPath = browse.Moved, p.first.path(i)
 	if now.folder == then.folder { // the item does not store its name, so only the first renaming is found
-		leaves := func(st editedState) bool { return st.items[i].folder != then.folder || st.items[i].name != then.name }
-		after = append(after, p.states[slices.IndexFunc(p.states, leaves)])
+		leaves := func(st editedState) bool {
+			return st.items[i].folder != then.folder || st.items[i].name != then.name
+		}
+		found = append(found, p.states[slices.IndexFunc(p.states, leaves)])
 	}
 	row.setActions(append(row.Actions, moves()...))
 	return row

@@ -21,7 +21,7 @@ type moves struct {
 	renaming   *browse.Change
 	// formerPlaces are those that it has left, the last one first.
 	formerPlaces []place
-	// removals are the transactions that took it from these, the last one first; nil for one in a gap.
+	// removals has the last transaction that took it from each container, the last one first; nil: in a gap.
 	removals []*browse.Change
 	// firstPlace is the one in the oldest state that was read. Only noteFirstPlaces sets it.
 	firstPlace place
