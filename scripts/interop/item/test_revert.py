@@ -31,7 +31,7 @@ from editing import (
     upload,
 )
 from running_site import Refused
-from zodbrepl_site import item_session, revert_batches
+from zodbrepl_site import item_session, revert_batches, revert_history
 from zodbrepl_site.revert_decision import Change, decide
 from zope.component import getUtility
 
@@ -440,6 +440,17 @@ class Batches(RevertCase):
                     self.assertLess(runs, 20)
         self.assertGreaterEqual(runs, 8)
         self.assert_titles_are_right(12)
+
+    def test_more_states_are_read_than_are_open_at_a_time(self):
+        pages = [self.create(f"p{number}") for number in range(8)]
+        at = site.last_tid()
+        for page in pages:
+            edit(page, by=THIEF, title="Spam")
+            delete(page, by=THIEF)
+
+        with mock.patch.object(revert_batches, "MAX_BATCH", 3), mock.patch.object(revert_history, "MAX_OPEN_STATES", 4):
+            self.revert_thief(at)
+        self.assert_titles_are_right(8)
 
     def test_a_pack_during_a_run_ends_it_and_the_next_run_reads_the_backups(self):
         at = self.ruin(6)

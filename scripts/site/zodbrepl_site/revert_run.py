@@ -17,7 +17,6 @@ from . import item_restore, item_session, item_source, item_tree, revert_fields
 from .earlier import USAGE, Error
 from .item_job import Refusal
 from .item_shared import SiteObjects
-from .item_source import Source
 from .item_states import State, States
 from .item_tree import path_of, uid_of
 from .revert_batches import LEFT, NOT_REVERTED, NOTE, RESTORED, REVERTED, Batches, Outcome
@@ -102,13 +101,11 @@ class Revert:
         return [*self._scope.earlier_members(known), *members_of(item, None)]
 
     def _restore(self, site: Any, batch: list[Known]) -> Outcome:
-        sources = []
-        for known in batch:
-            # It may have come back with a folder into which it was moved.
-            number = self._scope.state_to_restore(known) if known.in_site(site) is None else None
-            if number is not None:
-                old = self._scope.find(known, number)
-                sources.append(Source(self._scope.state(number), old, self._scope.site(number), may_be_partial=True))
+        # An item may have come back with a folder into which it was moved.
+        numbers = {known: self._scope.state_to_restore(known) for known in batch if known.in_site(site) is None}
+
+        # The searches above open many states, and so close others. These must stay open.
+        sources = [self._scope.source(known, number) for known, number in numbers.items() if number is not None]
         if not sources:
             return Outcome(done=batch)
 

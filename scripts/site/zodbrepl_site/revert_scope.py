@@ -16,6 +16,7 @@ from persistent.timestamp import TimeStamp
 from . import item_lookup, item_session, item_tree
 from .earlier import USAGE, Error
 from .item_job import Refusal
+from .item_source import Source
 from .item_states import State, has_history_from
 from .item_tree import path_of, uid_of
 from .revert_fields import Snapshot
@@ -80,6 +81,9 @@ class Everybody:
 
     def find(self, known: Known, number: int) -> Any:
         return known.in_site(self.site(number))
+
+    def source(self, known: Known, number: int) -> Source:
+        return Source(self.state(number), self.find(known, number), self.site(number), may_be_partial=True)
 
     def refresh(self) -> None:
         """Prepares for a new transaction of the script."""
