@@ -23,7 +23,7 @@ type form struct {
 	isWhole bool
 }
 
-// forms are tried in turn. The messages are those of Python, zope.interface, Zope and ZODB.
+// forms are tried in turn. The messages are those of Python, zope.interface, Zope, ZODB and zodbupdate.
 var forms = []form{
 	{`^M$`, false},
 	{`import class 'C' from module 'M'`, true},
@@ -35,11 +35,22 @@ var forms = []form{
 	{`<(?:\w*InterfaceClass|SchemaClass|implementedBy|class|(?:persistent )?broken) M`, true},
 	{`<M (?:object|instance)\b`, true},
 	{`type object 'M' has no attribute`, true},
+	{`(?i:missing) factory for M +C\b`, true},
+	{`load state for M 0x`, true}, // the class of the failed object; a traceback after it has the missing one
 	{`^\(\s*u?'M',\s*u?'C'\s*\)$`, true},
 	{`^M(?:\s+|:)C$`, false},
 }
 
-// ParseName reads a name as a person types it, or as a traceback or zodbverify shows it.
+// FailedOID returns the oid in ZODB's log line "Couldn't load state for", or "" if the text has none.
+func FailedOID(text string) string {
+	match := regexp.MustCompile(`load state for (?:\S+ )?(0x[0-9a-f]{1,16})\b`).FindStringSubmatch(text)
+	if match == nil {
+		return ""
+	}
+	return match[1]
+}
+
+// ParseName reads a name as a person types it, or as a traceback, a log or zodbverify shows it.
 func ParseName(typed string) (Name, error) {
 	text := strings.Trim(typed, " \t\r\n'\"`‘’“”,")
 	for _, candidate := range []string{strings.TrimSpace(typed), text} {
@@ -50,6 +61,12 @@ func ParseName(typed string) (Name, error) {
 			}
 		}
 	}
+
+	if oid := FailedOID(typed); oid != "" {
+		return Name{}, fault.New(fault.Usage, "this line of the log has only an oid, and no class").
+			Remedy("to see the class and the attributes of that object: %s\n"+
+				"if a class is missing, give the last line of the traceback", fault.Run("show", "--oid", oid))
+	}
 	return Name{}, fault.New(fault.Usage, "%.200q is not the name of a class", typed).
 		Remedy("give a dotted name or its beginning, such as collective.example.IMarker or collective.example")
 }
@@ -57,7 +74,7 @@ func ParseName(typed string) (Name, error) {
 // read returns the zero Name if the text does not have this form.
 func (f form) read(text string) Name {
 	groups := strings.NewReplacer("M", "(?P<module>"+dotted+")", "'C'", "'(?P<class>"+dotted+")'",
-		"C$", "(?P<class>"+dotted+")$")
+		"C$", "(?P<class>"+dotted+")$", `C\b`, "(?P<class>"+dotted+")")
 	pattern := regexp.MustCompile(groups.Replace(f.pattern))
 	match := pattern.FindStringSubmatch(text)
 	if match == nil {

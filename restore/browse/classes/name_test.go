@@ -22,7 +22,12 @@ func TestANameIsReadAsPeoplePasteIt(t *testing.T) {
 			"Could not import class 'C' from module 'a.b'\nTraceback:\n  ...\nImportError: No module named a",
 			"Can't get attribute 'C' on <module 'a.b' from '/srv/a/b.py'>",
 			"ImportError: cannot import name 'C' from 'a.b' (/srv/a/b.py)",
-			"PicklingError: Can't pickle <class 'a.b.C'>: import of module 'a.b' failed"},
+			"PicklingError: Can't pickle <class 'a.b.C'>: import of module 'a.b' failed",
+			"Warning: Missing factory for a.b C", "WARNING:zodbupdate.serialize:Warning: Missing factory for a.b C\r\n",
+			"Warning: Missing factory for a.b C\r\nWarning: Missing factory for d.e F",
+			"Couldn't load state for a.b.C 0x2a",
+			"2026-03-04 10:31:07,120 ERROR   [ZODB.Connection:801][waitress-0] Couldn't load state for a.b.C 0x01d39f",
+			"Couldn't load state for d.e.F 0x2a\nTraceback:\nAttributeError: module 'a.b' has no attribute 'C'"},
 		{"a.b", true}: {"a.b.", "a.b.*", "No module named 'a.b'", "ImportError: No module named a.b",
 			"ModuleNotFoundError: No module named 'a.b': 14", "No module named 'a.b'; 'a' is not a package"},
 		{"C", true}:       {"AttributeError: type object 'C' has no attribute '__iro__'"},
@@ -42,4 +47,11 @@ func TestATextWithoutANameIsRefused(t *testing.T) {
 		_, err := ParseName(typed)
 		require.ErrorIs(t, err, fault.Usage, "%q", typed)
 	}
+}
+
+func TestALogLineWithOnlyAnOIDLeadsToItsObject(t *testing.T) {
+	_, err := ParseName("2009-11-18 08:37:50 ERROR ZODB.Connection Couldn't load state for 0x1d39")
+	require.ErrorIs(t, err, fault.Usage)
+	require.ErrorContains(t, err, "has only an oid")
+	require.Contains(t, fault.Next(err), "zodbrepl show --oid 0x1d39")
 }
