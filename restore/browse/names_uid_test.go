@@ -13,6 +13,7 @@ import (
 	"zodbrepl/restore/browse"
 	. "zodbrepl/restore/browse/browsetest"
 	"zodbrepl/restore/browse/diskusage"
+	"zodbrepl/restore/browse/inventory"
 )
 
 const (
@@ -149,4 +150,38 @@ func TestADuplicateUIDIsFoundAlthoughTheIndexFileIsMissingItsItem(t *testing.T) 
 
 	_, err = browse.Show(t.Context(), s.Ask(pageUID, OnlyFile))
 	require.ErrorContains(t, err, "is ambiguous")
+}
+
+func TestTheUIDOfASharedAssetNamesItInEachLanguage(t *testing.T) {
+	const german, brazilian, germanTree, brazilianTree = Free + 1, Free + 2, Free + 3, Free + 4
+	const germanAssets, brazilianAssets = Free + 5, Free + 6
+	s := newSiteWithUIDs(t)
+	s.Store("", SmallTree(PloneTree, "de", german, "pt-br", brazilian),
+		Item(german, "_tree", germanTree), SmallTree(germanTree, "assets", germanAssets),
+		Item(brazilian, "_tree", brazilianTree), SmallTree(brazilianTree, "assets", brazilianAssets),
+		Item(germanAssets, "_tree", NewsTree), Item(brazilianAssets, "_tree", NewsTree))
+	found := func(text, below string) (paths []string) {
+		q, _ := inventory.NewQuery(text)
+		m, err := inventory.Find(t.Context(), s.Ask(below), q,
+			func(*browse.Answer, []inventory.Match) error { return nil })
+		require.NoError(t, err)
+		for _, item := range m.Items {
+			paths = append(paths, item.Path)
+		}
+		return paths
+	}
+
+	for name, want := range map[string]string{
+		pageUID + "-de":                       "/Plone/de/assets/page",
+		"../resolveuid/" + pageUID + "-pt-br": "/Plone/pt-br/assets/page",
+		pageUID + "-fr":                       "/Plone/de/assets/page",
+	} {
+		require.Equal(t, want, shown(s, name).Path, name)
+		require.Equal(t, []string{want}, found(name, "/"), name)
+	}
+	require.Equal(t, []string{"/Plone/de/assets/page"}, found(pageUID+"-pt-br", "/Plone/de"))
+
+	s.Store("", Item(Page, "_plone.uuid", newsUID+"-de")) // as an import of the catalog's UIDs stores it
+	require.Equal(t, []string{"/Plone/de/assets/page"}, found(newsUID+"-de", "/Plone/de"))
+	require.Empty(t, found(newsUID+"-en", "/Plone/de"))
 }

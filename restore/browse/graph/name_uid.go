@@ -39,6 +39,10 @@ func (n *Name) findByUID(ctx context.Context, v View) (*Found, error) {
 		return nil, err
 	}
 
+	if translated := found.View.InLanguage(ctx, s.uid, found.Path, found.OID); translated != nil {
+		found.Location = translated.Location
+	}
+
 	n.endings = s.endings
 	n.Note = fmt.Sprintf("the UID %s is that of %s", Typable(s.uid), found.name())
 	if n.unread != nil {
@@ -137,7 +141,7 @@ func (s *uidSearch) mapOptions(v View) MapOptions {
 
 	o := MapOptions{NoParts: true, Progress: s.progress}
 	o.Listing = func(slot Slot, x Value) {
-		s.hasUID[slot] = x.UID() == s.uid
+		s.hasUID[slot] = x.HasUID(s.uid)
 		s.hasOthers[slot] = x.Record().Prev != 0
 	}
 	o.Shared = func(slot, listed Slot) {

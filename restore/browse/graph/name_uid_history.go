@@ -63,7 +63,7 @@ func (h *historyWalk) visit(v View, oid filestorage.OID) {
 	if h.fails(err) || isZope && oid == 0 { // no path leads to the other members of Zope's root
 		return
 	}
-	if x.UID() == h.uid && !h.isCurrent(oid) {
+	if x.HasUID(h.uid) && !h.isCurrent(oid) {
 		h.last[oid] = v
 	}
 	if isZope && !x.IsContainer() {

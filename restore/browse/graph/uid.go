@@ -1,13 +1,21 @@
 package graph
 
 import (
+	"context"
 	"net/url"
 	"slices"
 	"strings"
+
+	"zodbrepl/filestorage"
 )
 
-// usualUID matches a UUID with or without its dashes.
-var usualUID = lazyPattern(`^(?i)(?:[0-9a-f]{32}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})$`)
+// usualUID matches a UUID with or without its dashes, and an optional language suffix such as "-pt-br".
+// plone.app.multilingual appends that to the stored UID of an asset which all languages share.
+var usualUID = lazyPattern(`^(?i)([0-9a-f]{32}|[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})` +
+	`(-[a-z]{2,3}(?:[-_@][a-z0-9]{2,8})*)?$`)
+
+// UIDDigits is the length of a UID that Plone has made, without a language suffix.
+const UIDDigits = 32
 
 // linkInTag matches the address in a tag that was copied from the HTML of a page.
 var linkInTag = lazyPattern(`\b(?:href|src)=["']([^"']+)`)
@@ -19,12 +27,54 @@ var uidViews = []string{"resolveuid", "@@resolveuid", "resolveUid", "@resolveuid
 // UID returns the UID of an item of Dexterity or Archetypes in the spelling of ParseUID, "" if it has none.
 func (x Value) UID() string { return normalUID(x.Text(uidAttributes...)) }
 
-// normalUID returns a UUID as 32 digits in lower case, and any other UID, such as one from a migration, as it is.
+// HasUID reports whether an item has a UID from ParseUID, with or without its language suffix.
+func (x Value) HasUID(uid string) bool {
+	own := x.UID()
+	if own == "" || !strings.HasPrefix(uid, own) {
+		return false
+	}
+	return own == uid || len(own) == UIDDigits && languageOf(uid) != ""
+}
+
+// normalUID returns a UUID as 32 digits in lower case, followed by its language suffix. It returns any other UID,
+// such as one from a migration, as it is.
 func normalUID(uid string) string {
-	if len(uid) == 32 && uid == strings.ToLower(uid) || !usualUID().MatchString(uid) {
+	if len(uid) == UIDDigits && uid == strings.ToLower(uid) {
 		return uid
 	}
-	return strings.ToLower(strings.ReplaceAll(uid, "-", ""))
+	parts := usualUID().FindStringSubmatch(uid)
+	if parts == nil {
+		return uid
+	}
+	return strings.ToLower(strings.ReplaceAll(parts[1], "-", "")) + parts[2]
+}
+
+// languageOf returns the language in the suffix of a UID, "" if it has none.
+func languageOf(uid string) string {
+	parts := usualUID().FindStringSubmatch(uid)
+	if parts == nil {
+		return ""
+	}
+	return strings.TrimPrefix(parts[2], "-")
+}
+
+// InLanguage returns a shared asset at its path in the language of a UID's suffix. It returns nil if the UID has no
+// suffix, or the asset has no such path. path is that of the asset in any language.
+func (v View) InLanguage(ctx context.Context, uid, path string, oid filestorage.OID) *Found {
+	language := languageOf(uid)
+	if language == "" {
+		return nil
+	}
+
+	names := splitPath(path)
+	for i := range names {
+		translated := slices.Concat(names[:i], []string{language}, names[i+1:])
+		found, _ := v.Locate(ctx, QuietPath(Typable("/"+strings.Join(translated, "/"))))
+		if found != nil && found.OID == oid {
+			return found
+		}
+	}
+	return nil
 }
 
 // ParseUID returns the UID of a text that is one, or that is an address with resolveuid.

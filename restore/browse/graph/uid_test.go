@@ -24,7 +24,17 @@ func TestAUIDIsReadFromEachFormThatPeopleHave(t *testing.T) {
 	got, _ := graph.ParseUID("resolveuid/Migrated%20-7/view")
 	require.Equal(t, "Migrated -7", got)
 
-	for _, text := range []string{"", uid[1:], uid + "0", "/Plone/" + uid, uid[:16], "resolveuid",
+	for text, want := range map[string]string{
+		uid + "-en":                               uid + "-en",
+		"../resolveuid/" + uid + "-pt-br":         uid + "-pt-br",
+		"01234567-89ab-cdef-0123-456789ABCDEF-de": uid + "-de",
+	} {
+		got, _ := graph.ParseUID(text)
+		require.Equal(t, want, got, text)
+	}
+
+	for _, text := range []string{"", uid[1:], uid + "0", uid + "-", uid + "-2", uid + "-report",
+		uid + "-en.pdf", "/Plone/" + uid, uid[:16], "resolveuid",
 		"/Plone/resolveuid/", "/Plone?came_from=resolveuid/" + uid, "https://resolveuid/news"} {
 		_, ok := graph.ParseUID(text)
 		require.False(t, ok, text)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"zodbrepl/filestorage"
 	"zodbrepl/internal/fault"
@@ -195,6 +196,10 @@ func (s *finder) describe(ctx context.Context, item sighting, where string, file
 	s.Answer.AddProblem(item.Path, err)
 	m := Match{Item: item.Item, Origin: s.OriginOf(s.file), Where: where, LastTID: last.TID,
 		HasParent: browse.HasParent(item.state)}
+	translated := item.view.InLanguage(ctx, s.query.uid, m.Path, m.OID)
+	if translated != nil && strings.HasPrefix(translated.Path, strings.TrimSuffix(s.Answer.Path, "/")+"/") {
+		m.Path = translated.Path
+	}
 	m.HadPath = m.Path != "" && item.view.Leads(ctx, graph.Typable(m.Path), m.OID)
 	if file != nil {
 		m.FileName = file.Name

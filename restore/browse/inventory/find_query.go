@@ -51,7 +51,7 @@ func (q Query) isInID(name string) bool {
 	return q.isIn(name) || strings.Contains(name, "%2F") && q.isIn(strings.ReplaceAll(name, "%2F", "/"))
 }
 
-func (q Query) isUIDOf(x graph.Value) bool { return q.uid != "" && x.UID() == q.uid }
+func (q Query) isUIDOf(x graph.Value) bool { return q.uid != "" && x.HasUID(q.uid) }
 
 // titlesOf returns the values that may be the title of an item.
 func titlesOf(x graph.Value) (titles []graph.Value) {
