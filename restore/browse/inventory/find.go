@@ -54,8 +54,9 @@ type Match struct {
 // maxMatches is how many current items Find lists, and how many deleted ones. It is a variable for tests.
 var maxMatches = 10_000
 
-// Find lists the items at or below the object of the request that have a text in their id, their title or the name of
-// a file, or as their UID. It finds the deleted ones as Removed does, but also those that went with their folder.
+// Find lists the items at or below the object of the request that have each word of a text in their id, their title
+// or the name of one file, or the text as their UID. It finds the deleted ones as Removed does, but also those that
+// went with their folder.
 //
 // After each file it calls each with the matches of that file.
 func Find(ctx context.Context, r browse.Request, q Query, each func(*browse.Answer, []Match) error) (

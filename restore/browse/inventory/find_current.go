@@ -14,8 +14,8 @@ type candidates struct {
 	top *graph.Found // nil: that file does not have the object of the request
 
 	mu      sync.Mutex
-	byName  []bool
-	byState []bool
+	byName  []wordSet
+	byState []wordSet
 	isPlone []bool
 }
 
@@ -26,8 +26,8 @@ func (s *finder) watch(o *graph.MapOptions, found *graph.Found) {
 	}
 	c := &s.candidates
 	c.top = found
-	c.byName = make([]bool, s.file.Slots())
-	c.byState = make([]bool, s.file.Slots())
+	c.byName = make([]wordSet, s.file.Slots())
+	c.byState = make([]wordSet, s.file.Slots())
 	c.isPlone = make([]bool, s.file.Slots())
 	if found.Path == "" {
 		s.Answer.Warn("no folder has %s, so its items count as current even if it was deleted", s.Answer.Name())
@@ -37,16 +37,19 @@ func (s *finder) watch(o *graph.MapOptions, found *graph.Found) {
 
 	o.Attributes = append([]string{graph.FileNameAttribute}, titleAttributes...)
 	o.Named = func(slot graph.Slot, name string) {
-		if s.query.isInID(name) {
+		if inID := s.query.words.setIn(spellingsOfID(name)); inID != 0 {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			c.byName[slot] = true
+			c.byName[slot] |= inID
 		}
 	}
 	survey := o.Item
 	o.Item = func(v graph.View, slot graph.Slot, r graph.Record, x graph.Value) {
 		c.isPlone[slot] = isPloneContent(x)
-		c.byState[slot] = x.Class() == graph.MountPoint || s.query.mayBeInState(v, r, x, found.IsZope)
+		c.byState[slot] = s.query.wordsInState(v, r, x, found.IsZope)
+		if x.Class() == graph.MountPoint {
+			c.byState[slot] = s.query.words.fullSet()
+		}
 		survey(v, slot, r, x)
 	}
 }
@@ -62,7 +65,7 @@ func (s *finder) addCurrent(ctx context.Context) (unread int) {
 	isBelow := s.items.Below(s.items.Slot(c.top.OID))
 	for _, isPlone := range []bool{true, false} {
 		for _, slot := range s.items.Order {
-			isCandidate := c.byName[slot] || c.byState[slot]
+			isCandidate := c.byName[slot]|c.byState[slot] == s.query.words.fullSet()
 			if !isCandidate || !isBelow[slot] || c.isPlone[slot] != isPlone || s.items.Roles[slot] != graph.Item {
 				continue
 			}

@@ -3,34 +3,27 @@ package inventory
 import (
 	"context"
 	"fmt"
-	"net/url"
 	"strings"
 
 	"zodbrepl/filestorage/pickle"
-	"zodbrepl/internal/text/fold"
 	"zodbrepl/restore/browse/content"
 	"zodbrepl/restore/browse/graph"
 )
 
 // Query is what Find looks for.
 type Query struct {
-	text    string // folded
-	decoded string // text without the escapes of an address; "": it has none
-	uid     string // "": the text is neither a UID nor an address with one
+	words words
+	uid   string // "": the text is neither a UID nor an address with one
 }
 
 // NewQuery returns the query for a text. ok is false if the text has nothing that is compared, such as only spaces.
 func NewQuery(text string) (q Query, ok bool) {
-	q.text = fold.Text(graph.Text(text))
-	decoded, err := url.PathUnescape(text)
-	if err == nil && decoded != text {
-		q.decoded = fold.Text(graph.Text(decoded))
-	}
+	q.words = splitWords(text)
 	q.uid, _ = graph.ParseUID(text)
-	return q, q.text != ""
+	return q, len(q.words) > 0
 }
 
-// What a Match has the text in.
+// The names of an item, in the order in which they are compared. A Match has the one with the last missing word.
 const (
 	InUID      = "uid"
 	InID       = "id"
@@ -40,16 +33,6 @@ const (
 
 // titleAttributes are those in which content.Item looks for its title.
 var titleAttributes = []string{"title", "_title"}
-
-func (q Query) isIn(text string) bool {
-	folded := fold.Text(text)
-	return strings.Contains(folded, q.text) || q.decoded != "" && strings.Contains(folded, q.decoded)
-}
-
-// isInID is isIn for the name of a member, in which a slash is escaped.
-func (q Query) isInID(name string) bool {
-	return q.isIn(name) || strings.Contains(name, "%2F") && q.isIn(strings.ReplaceAll(name, "%2F", "/"))
-}
 
 func (q Query) isUIDOf(x graph.Value) bool { return q.uid != "" && x.HasUID(q.uid) }
 
@@ -71,42 +54,42 @@ const maxTitle = 1 << 20
 
 var errLongTitle = fmt.Errorf("its title is not compared: it is longer than %d MiB", maxTitle>>20)
 
-// isInTitle reports whether a title of an item has the text. It reads the whole of a long one.
-func (q Query) isInTitle(ctx context.Context, v graph.View, x graph.Value) (bool, error) {
+// readTitles returns the titles of an item, separated by spaces. It reads the whole of a long one.
+func readTitles(ctx context.Context, v graph.View, x graph.Value) (string, error) {
+	var all []string
 	for _, title := range titlesOf(x) {
 		size, isText := title.Size()
 		if !isText {
 			continue
 		}
 		if size > maxTitle {
-			return false, errLongTitle
+			return "", errLongTitle
 		}
 
 		var text strings.Builder
 		if err := v.Walk(ctx).WriteString(&text, title); err != nil {
-			return false, err
+			return "", err
 		}
-		if q.isIn(graph.Text(text.String())) {
-			return true, nil
-		}
+		all = append(all, graph.Text(text.String()))
 	}
-	return false, nil
+	return strings.Join(all, " "), nil
 }
 
 // isPloneContent reports whether a state is that of an item of Dexterity or Archetypes.
 func isPloneContent(x graph.Value) bool { return x.Text("portal_type") != "" || x.UID() != "" }
 
-// mayBeInFileName returns false if no file of an item has the text in its name. It is much faster than fileOf.
+// mayHaveFile returns false if no file of an item has a wanted name. It is much faster than fileWith.
 // Of Zope's tools only the fields count: the files within their attributes are copies, such as earlier versions.
-func (q Query) mayBeInFileName(v graph.View, r graph.Record, x graph.Value, isZope bool) bool {
-	filter := graph.FileNameFilter{IsZope: isZope, IsWanted: q.isIn}
+func mayHaveFile(v graph.View, r graph.Record, x graph.Value, isZope bool, isWanted func(name string) bool) bool {
+	filter := graph.FileNameFilter{IsZope: isZope, IsWanted: isWanted}
 	return filter.MayHave(v, r, x, !isZope || isPloneContent(x))
 }
 
-// fileOf returns the first file of an item that has the text in its name, nil if there is none.
-func (q Query) fileOf(ctx context.Context, v graph.View, x graph.Value, isZope bool) (*content.File, error) {
+// fileWith returns the first file of an item that has all words in its name, nil if there is none.
+func fileWith(ctx context.Context, wanted words, v graph.View, x graph.Value, isZope bool) (*content.File, error) {
+	isWanted := func(name string) bool { return len(wanted.notIn(name)) == 0 }
 	r, err := v.Load(x.Record().OID)
-	if err != nil || !q.mayBeInFileName(v, r, x, isZope) {
+	if err != nil || !mayHaveFile(v, r, x, isZope, isWanted) {
 		return nil, err
 	}
 
@@ -116,7 +99,7 @@ func (q Query) fileOf(ctx context.Context, v graph.View, x graph.Value, isZope b
 	}
 	c.ReadListed()
 	for _, f := range c.AllFiles() {
-		if q.isIn(f.Name) {
+		if isWanted(f.Name) {
 			return &f, nil
 		}
 	}
@@ -129,40 +112,51 @@ func (q Query) fileOf(ctx context.Context, v graph.View, x graph.Value, isZope b
 	return nil, c.Unread
 }
 
-// match returns where an item has the text, "" if it does not. file is set for InFileName.
+// match returns the name of an item that completes the words, "" if one is missing. file is set for InFileName.
 func (q Query) match(ctx context.Context, s sighting, isZope bool) (where string, file *content.File, err error) {
 	if q.isUIDOf(s.state) {
 		return InUID, nil, nil
 	}
-	if q.isInID(s.Name) {
+	missing := q.words.notIn(spellingsOfID(s.Name))
+	if len(missing) == 0 {
 		return InID, nil, nil
 	}
 
-	isInTitle, err := q.isInTitle(ctx, s.view, s.state)
+	titles, err := readTitles(ctx, s.view, s.state)
 	if err != nil {
 		return "", nil, err
 	}
-	if isInTitle {
+	missing = missing.notIn(titles)
+	if len(missing) == 0 {
 		return InTitle, nil, nil
 	}
 
-	file, err = q.fileOf(ctx, s.view, s.state, isZope)
+	file, err = fileWith(ctx, missing, s.view, s.state, isZope)
 	if file == nil {
 		return "", nil, err
 	}
 	return InFileName, file, nil
 }
 
-// mayBeInState returns false if an item can match only by its id. r is the record of the state x.
-func (q Query) mayBeInState(v graph.View, r graph.Record, x graph.Value, isZope bool) bool {
+// wordsInState returns the words that an item may have in other names than its id. r is the record of the state x.
+func (q Query) wordsInState(v graph.View, r graph.Record, x graph.Value, isZope bool) (found wordSet) {
+	all := q.words.fullSet()
 	if q.isUIDOf(x) {
-		return true
+		return all
 	}
+	completes := func(name string) bool {
+		found |= q.words.setIn(name)
+		return found == all
+	}
+
 	for _, title := range titlesOf(x) {
 		text, _ := title.V.(string)
-		if _, isLong := title.V.(*pickle.Long); isLong || q.isIn(graph.Text(text)) {
-			return true
+		if _, isLong := title.V.(*pickle.Long); isLong || completes(graph.Text(text)) {
+			return all
 		}
 	}
-	return q.mayBeInFileName(v, r, x, isZope)
+	if mayHaveFile(v, r, x, isZope, completes) {
+		return all
+	}
+	return found
 }
