@@ -21,11 +21,12 @@ const findClassText = `
 
 --class NAME takes the place of TEXT, and lists the records that name a
 class: as their own, as a marker interface, in a value or in a reference.
-NAME is a dotted name, its beginning, or the line of a traceback that has
-it. A count by class comes first. Each row has the item and its attribute,
-and says whether the use is content, a component registration, a stored
-version, or garbage that a pack removes. At most 500 records of each use are
-listed; all are counted. Old revisions and earlier chains are not read.`
+NAME is a dotted name, its beginning, or the line of a log or a traceback
+that has it. A count by class comes first. Each row has the item and its
+attribute, and says whether the use is content, a component registration, a
+stored version, or garbage that a pack removes. At most 500 records of each
+use are listed; all are counted. Old revisions and earlier chains are not
+read.`
 
 // findClass is find with --class.
 func findClass(ctx context.Context, o *findOptions, out *ui.Console) error {
@@ -49,6 +50,10 @@ func findClass(ctx context.Context, o *findOptions, out *ui.Console) error {
 	if uses.Total.Records == 0 && strings.HasSuffix(name.Text, "Error") {
 		uses.Warn("%s looks like the name of an exception; give the line of the log that names the missing class "+
 			"or module", name.Text)
+	}
+	if oid := classes.FailedOID(o.class); oid != "" && strings.Contains(o.class, name.Text+" "+oid) {
+		uses.Warn("the line has the class of the object that ZODB could not load; show --oid %s shows that object, "+
+			"and the last line of the traceback has the cause", oid)
 	}
 	return render.ReportAnswer(out, uses, &uses.Answer, func(w io.Writer, t *ui.Table) { printClassUses(w, t, uses) })
 }

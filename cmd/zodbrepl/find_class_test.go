@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,6 +25,9 @@ func TestTheUsesOfAClassAreCountedUntilNoneIsLeft(t *testing.T) {
 	require.Contains(t, s.run(0, "find --class imark"), "similar name, such as:\n  addon.IMark")
 	require.Contains(t, s.run(0, "find --class Item"), "records with a class named Item\n")
 	require.Contains(t, s.run(0, "find --class ZODB.POSException.StateLoadError"), "the name of an exception")
+	logged, err := exec.Command("zodbrepl", "find", "--class", "ERROR Couldn't load state for addon.X 0x03").Output()
+	require.NoError(t, err)
+	require.Regexp(t, `(?s)with the class or module addon.X\n.*show --oid 0x03`, string(logged))
 	for _, line := range []string{"find --class addon", "find --class none", "find --class addon /docs"} {
 		require.NoError(t, checkJSON("find", []byte(s.run(0, line+" --json"))), line)
 	}
