@@ -107,7 +107,8 @@ func TestFindExplainsATextThatCannotMatch(t *testing.T) {
 	require.Contains(t, s.run(0, "find acme.shop"), "give --class")
 	require.Contains(t, s.run(0, "find mueller"), "give muller, not mueller")
 	require.Contains(t, s.run(0, "find resolveuid/"+strings.Repeat("a", 31)), "32 digits, and this one has 31")
-	require.Contains(t, hintForText("lease 2025"), "try one word")
+	require.Contains(t, hintForText("lease 2025"), "try fewer words")
+	require.Empty(t, hintForText(strings.Repeat("a", 32)+"-pt-br"))
 	require.Contains(t, s.run(1, "find annual report"), "a text with spaces needs quotes")
 	require.Contains(t, s.run(2, "find /docs page"), "TEXT comes before PATH")
 
