@@ -27,14 +27,18 @@ func findCommand() *app.Command {
 	c := lookCommand(&app.Command{
 		Name:  "find",
 		Usage: "find items by id, title or file name, or the uses of a class",
-		Text: `Lists the items at or below PATH whose id, title or file name contains TEXT,
-whatever its case and accents, and then the commands that get them. TEXT has
-no wildcards. It may also be a UID, or an address with resolveuid.
+		Text: `Lists the items at or below PATH whose id, title or file name contain all
+words of TEXT, whatever their order, case and accents, and then the commands
+that get them. TEXT has no wildcards. It may also be a UID, or an address
+with resolveuid.
 
 Current content comes first, then Zope's tools, then the deleted items, also
 those that went with a folder. For the time before the last pack, find reads
 the earlier chains of all copies; --since ends that search. It lists at most
-10,000 current and 10,000 deleted items. Finding nothing is no error.` + findClassText,
+10,000 current and 10,000 deleted items. Finding nothing is no error.
+
+Last come the items and names that a rollback has undone. For these, find
+reads the chain before each rollback that is after --since.` + findClassText,
 		Example: "zodbrepl find 'annual report' /Plone -r /var/backups/zodb",
 		Usual:   "repository data class at since",
 		Options: func() app.Options { return &findOptions{} },
@@ -139,8 +143,11 @@ func printMatches(w io.Writer, all []inventory.Match, users render.Users, p *row
 		if m.LastChange != nil && !m.LastChange.Time.IsZero() {
 			plain.Fprintf(w, "  changed at %s\n", users.Change(*m.LastChange))
 		}
-		if m.IsDeleted {
+		if m.Removal != nil || m.IsDeleted && m.UndoneBy == nil {
 			plain.Fprintf(w, "  %s\n", deletionText(m, users))
+		}
+		if m.UndoneBy != nil {
+			plain.Fprintf(w, "  %s\n", undoneText(m))
 		}
 		p.addCommands(w, lostwork.MatchCommand(m, p.options.at != ""), m.Command, m.RestoreCommand)
 	}
@@ -160,17 +167,33 @@ func deletionText(m inventory.Match, users render.Users) string {
 	return text + " at " + users.Change(*m.Removal)
 }
 
+func undoneText(m inventory.Match) string {
+	text := "undone"
+	if m.Folder != "" && m.Removal == nil {
+		text += " with " + graph.Typable(m.Folder)
+	}
+	if m.UndoneBy.At.IsZero() {
+		return text + " by a rollback after " + ui.LocalTIDTime(m.UndoneBy.Undone)
+	}
+	return text + " by a rollback at " + ui.LocalTime(m.UndoneBy.At)
+}
+
 func matchSummary(all []inventory.Match) string {
-	deleted := 0
+	deleted, undone := 0, 0
 	for _, m := range all {
-		if m.IsDeleted {
+		if m.UndoneBy != nil {
+			undone++
+		} else if m.IsDeleted {
 			deleted++
 		}
 	}
 
 	summary := fault.Count(len(all), "item") + " found"
 	if len(all) > 0 {
-		summary += fmt.Sprintf(": %d current, %d deleted", len(all)-deleted, deleted)
+		summary += fmt.Sprintf(": %d current, %d deleted", len(all)-deleted-undone, deleted)
+	}
+	if undone > 0 {
+		summary += fmt.Sprintf(", %d undone by a rollback", undone)
 	}
 	return summary
 }

@@ -13,9 +13,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"zodbrepl/cmd/zodbrepl/internal/app"
+	"zodbrepl/cmd/zodbrepl/internal/render"
 	"zodbrepl/cmd/zodbrepl/internal/ui"
 	"zodbrepl/filestorage"
 	"zodbrepl/incremental/backend"
+	"zodbrepl/incremental/catalog"
+	"zodbrepl/incremental/catalog/branch"
 	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
@@ -31,6 +34,10 @@ repository. The name of an entry is its epoch and its number. A promotion
 begins the next epoch, and records the last entry that the promoted host had.
 Later entries of the old epoch are stale: they are not part of the history.
 They stay in the repository.
+
+The full backup of a rollback shows the --at that reads the undone work. It
+also shows the last transaction that was kept, if the backup is small or the
+configured Data.fs has not been packed since.
 
 Without --entries, consecutive deltas share one line. Entries before a full
 backup may be missing: prune removed them, or they were never shipped there.`,
@@ -72,6 +79,8 @@ type loggedEntry struct {
 	File         string          `json:"file,omitempty"` // of an increment
 	Transactions int64           `json:"transaction_count,omitempty"`
 	LastTID      filestorage.TID `json:"last_tid,omitempty"`
+	// Rollback is the one that this full backup has recorded.
+	Rollback *branch.Rollback `json:"rollback,omitempty"`
 }
 
 // logDocument is the result of log in JSON.
@@ -89,7 +98,7 @@ func runLog(ctx context.Context, o *logOptions, out *ui.Console) error {
 		return err
 	}
 	defer place.Close()
-	doc, err := readHistory(ctx, place)
+	doc, err := readHistory(ctx, place, o.DB.Configured.Data)
 	if err != nil {
 		return err
 	}
@@ -105,8 +114,8 @@ func runLog(ctx context.Context, o *logOptions, out *ui.Console) error {
 const maxDamaged = 100
 
 // readHistory reads every entry of the log. The error is not nil when one cannot be read for another reason than its
-// damage.
-func readHistory(ctx context.Context, src backend.Source) (logDocument, error) {
+// damage. data is the path of the site's Data.fs, or "".
+func readHistory(ctx context.Context, src backend.Source, data string) (logDocument, error) {
 	doc := logDocument{Repository: src.String()}
 	log := repository.ReadLog(src)
 	listing, err := log.Listing(ctx)
@@ -119,7 +128,11 @@ func readHistory(ctx context.Context, src backend.Source) (logDocument, error) {
 		switch {
 		case err == nil:
 			doc.Lineage = r.Lineage
-			doc.Entries = append(doc.Entries, logged(r))
+			e := logged(r)
+			if e.Rollback, err = rollbackOf(ctx, src, r, data); err != nil {
+				return doc, err
+			}
+			doc.Entries = append(doc.Entries, e)
 		case errors.Is(err, fault.Corrupt), errors.Is(err, fault.Diverged):
 			if len(damaged) < maxDamaged {
 				damaged = append(damaged, err)
@@ -145,6 +158,20 @@ func readHistory(ctx context.Context, src backend.Source) (logDocument, error) {
 		}
 	}
 	return doc, nil
+}
+
+// rollbackOf returns the rollback that an entry records, or nil.
+func rollbackOf(ctx context.Context, src backend.Source, e history.Record, data string) (*branch.Rollback, error) {
+	if e.Kind != history.Full || e.Data.LastRollback() != e.Name {
+		return nil, nil
+	}
+
+	r, err := branch.ReadRollback(ctx, src, e)
+	if err != nil && !errors.Is(err, fault.Corrupt) && !errors.Is(err, fault.Diverged) { // the log reports those
+		return nil, err
+	}
+	_ = r.FindTo(ctx, data, catalog.QuickRead) // the log needs neither the key nor the file of a backup
+	return &r, nil
 }
 
 func logged(r history.Record) loggedEntry {
@@ -199,6 +226,9 @@ func printHistory(w io.Writer, doc logDocument, all bool) {
 			at = history.Unrecorded
 		}
 		plain.Fprintf(t, "%s\t%s\t%s\t%s\n", e.Entry.Name, at, e.Host, text)
+		if e.Rollback != nil {
+			plain.Fprintf(t, "\t\t\t%s\n", render.RollbackText(*e.Rollback))
+		}
 	}
 	t.Flush()
 	if stale {

@@ -34,8 +34,9 @@ but findings and hints.
 On a master it shows how much of Data.fs is in the repository, in each
 target, and on the standbys that follow them. It shows how far back each copy
 reaches, and notes one that could get older chains, is never pruned, or
-keeps old versions of what prune removes. Without --data it shows the status
-of a repository, on any host that can read it.
+keeps old versions of what prune removes. It shows the last rollback until
+its backup expires. Without --data it shows the status of a repository, on
+any host that can read it.
 
 With --from it also reports whether another host is the master: give the
 repository that the other host backs up into.

@@ -113,6 +113,14 @@ func (c *Catalog) Source() backend.Source { return c.Repo.Source() }
 // Newest returns the chain of the newest recovery point. There must be one: see Usable.
 func (c *Catalog) Newest() repository.Chain { return newest(c.Chains) }
 
+// Fulls returns the full backup of each chain, the oldest first.
+func (c *Catalog) Fulls() (fulls []repository.Increment) {
+	for _, chain := range c.Chains {
+		fulls = append(fulls, chain.Increments[0])
+	}
+	return fulls
+}
+
 // Lineage returns that of the newest increment of the log; "" without one.
 func (c *Catalog) Lineage() string {
 	if n := len(c.Past.Increments); n > 0 {

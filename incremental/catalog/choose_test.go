@@ -26,7 +26,7 @@ func TestWeigh(t *testing.T) {
 	fails := func(c *Candidate) { c.Err = ErrMomentMissing }
 	damagedEntry := func(c *Candidate) { c.Err, c.listed = ErrMomentMissing, c.head.Next().Next() }
 	foreign := func(c *Candidate) { c.Lineage = "theirs" }
-	ofRepozo := func(c *Candidate) { c.Lineage, c.fulls = "", []repository.Increment{{MD5: "2"}} }
+	ofRepozo := func(c *Candidate) { c.Lineage, c.Fulls = "", []repository.Increment{{MD5: "2"}} }
 	empty := Candidate{Err: ErrMomentMissing}
 	for _, c := range []struct {
 		name       string

@@ -26,6 +26,8 @@ type Location struct {
 	// Inferred reports that the moment is a time before its chain began, and that the end of the chain before was
 	// pruned. The recovery is right unless Data.fs was replaced in between: see Lost.
 	Inferred bool
+	// Fulls are the full backups of the repository, the oldest first.
+	Fulls []repository.Increment
 
 	head       history.Name // of the log
 	listed     history.Name // its last entry, which may be damaged
@@ -34,7 +36,6 @@ type Location struct {
 	at         Moment
 	witness    filestorage.TID
 	promotions []*history.Entry
-	fulls      []repository.Increment
 }
 
 // Locate finds a moment, and returns the error of its Plan. Lineage and Epoch are set even then, as far as they are
@@ -49,9 +50,7 @@ func Locate(ctx context.Context, src backend.Source, at Moment) (l Location, err
 	if entries := c.Past.Listing.Entries; len(entries) > 0 {
 		l.listed = entries[len(entries)-1]
 	}
-	for _, chain := range c.Chains {
-		l.fulls = append(l.fulls, chain.Increments[0])
-	}
+	l.Fulls = c.Fulls()
 	if l.promotions, err = c.promotions(ctx); missing != nil || err != nil {
 		return l, cmp.Or(missing, err)
 	}
@@ -90,8 +89,8 @@ func (l Location) Admits(other Location) bool {
 	if l.Lineage != "" && other.Lineage != "" {
 		return l.Lineage == other.Lineage
 	}
-	return len(l.fulls) == 0 || slices.ContainsFunc(l.fulls, func(a repository.Increment) bool {
-		return a.MD5 != "" && slices.ContainsFunc(other.fulls, func(b repository.Increment) bool {
+	return len(l.Fulls) == 0 || slices.ContainsFunc(l.Fulls, func(a repository.Increment) bool {
+		return a.MD5 != "" && slices.ContainsFunc(other.Fulls, func(b repository.Increment) bool {
 			return a.Stamp == b.Stamp && a.MD5 == b.MD5
 		})
 	})

@@ -64,7 +64,7 @@ func Examine(ctx context.Context, src backend.Source) (*Copy, error) {
 		if !errors.Is(c.Unusable, ErrMomentMissing) || errors.Is(c.Unusable, fault.LaterFormat) {
 			return nil, c.Unusable
 		}
-		if len(c.fulls) == 0 {
+		if len(c.Fulls) == 0 {
 			c.Unusable = fault.New(nil, "the repository is not new: it has %q", content).Because(c.Unusable).
 				Remedy("%s\nto begin a new site, give it an empty directory as its repository",
 					cmp.Or(fault.NextStep(c.Unusable), fault.Text("check the path of the repository")))
@@ -130,7 +130,7 @@ func (c *Copy) hasJournalOf(ctx context.Context, other *Copy) (bool, error) {
 	if other.Entry == (history.Name{}) { // also the journal before may continue the last entry
 		last = max(last, other.Upto)
 	}
-	full := c.fulls[len(c.fulls)-1].Entry
+	full := c.Fulls[len(c.Fulls)-1].Entry
 	if err != nil || last == 0 || last == c.Upto || full != nil && last < full.Data.PackedTo {
 		return true, err
 	}

@@ -25,6 +25,8 @@ type Search struct {
 	GoesOn bool
 	// NotesNamesakes: the answer says which other objects the name means.
 	NotesNamesakes bool
+	// AcceptsRemoved: with IsExact, an object that was removed before the moment is found too.
+	AcceptsRemoved bool
 	// acceptsDamage: the object of an oid need not be readable, or exist.
 	acceptsDamage bool
 	// removedIn, unless it is 0, selects the object within the name that this transaction has removed.
@@ -227,7 +229,7 @@ func (s *Search) FindIn(ctx context.Context, f *timeline.File) (*graph.Found, er
 	if err != nil {
 		return nil, err
 	}
-	if found == nil || found.Removal != nil && s.IsExact && s.removedIn == 0 {
+	if found == nil || found.Removal != nil && s.IsExact && s.removedIn == 0 && !s.AcceptsRemoved {
 		s.missed, s.read = found, append(s.read, f.Scan.Name())
 		return nil, nil
 	}

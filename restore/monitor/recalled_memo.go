@@ -59,6 +59,7 @@ func readWithMemos(ctx context.Context, o StatusOptions, mayAbridge bool) (Statu
 	}
 	if o.WithReach {
 		s.readCoverage(ctx, prepared)
+		s.readLastRollback(ctx)
 	}
 	return s, nil
 }

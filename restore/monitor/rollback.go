@@ -1,10 +1,13 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"time"
 
+	"zodbrepl/incremental/catalog/branch"
 	"zodbrepl/incremental/finding/triage"
+	"zodbrepl/incremental/history"
 	"zodbrepl/incremental/repository"
 	"zodbrepl/internal/fault"
 )
@@ -43,4 +46,34 @@ func (a *assessment) assessRollback(c Copy) {
 	kind := triage.StandbyLag.With(fault.Stepf("%s%s", triage.StandbyLag.Next, c.over))
 	a.assessAge(kind, c.Where, c.Where, c.rolledBack, max(a.limits.Lag, rollbackLimit),
 		c.Where+" has not followed the rollback")
+}
+
+// readLastRollback sets LastRollback from the first copy that has the undone work, or else the first that has the
+// backup of the rollback. It reads nothing unless the newest full backup of a copy names a rollback.
+func (s *Status) readLastRollback(ctx context.Context) {
+	var last history.Name
+	for _, c := range s.Copies {
+		if c.measured != nil && c.newestFull.Data.HasRollbackAfter(last) {
+			last = c.newestFull.Data.LastRollback()
+		}
+	}
+	if last == (history.Name{}) {
+		return
+	}
+
+	for _, c := range s.Copies {
+		if c.measured == nil || c.newestFull.Data.LastRollback() != last {
+			continue
+		}
+		r, err := branch.ReadRollback(ctx, c.measured, c.newestFull)
+		if err != nil || r.At.IsZero() { // check and verify report a log that cannot be read
+			continue
+		}
+		if r.Undone != 0 {
+			_ = r.FindTo(ctx, s.Data, 0) // with this limit it reads no backup, and cannot fail
+			s.LastRollback = &r
+			return
+		}
+		s.LastRollback = cmp.Or(s.LastRollback, &r)
+	}
 }

@@ -1,5 +1,6 @@
 // Package branch reads the transactions that a repository still has, although they are no part of its history: those
-// that a promotion has left behind, and those in a journal that was set aside.
+// that a promotion has left behind, and those in a journal that was set aside. A [Rollback] locates those
+// that a rollback has undone.
 //
 // A [Branch] shows the repository as it was at the last entry before the history went another way. Later entries and
 // their files are hidden, and files in quarantine have their names again. So every reader of a repository reads a

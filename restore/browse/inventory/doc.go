@@ -1,6 +1,6 @@
 // Package inventory searches the items that a database has, or has had, below a path. [Removed] lists those that have
 // left their container, and [Find] those that have a text in one of their names. Both listen to one walk, which reads
-// Data.fs and then the earlier chains.
+// Data.fs and then the earlier chains. Find repeats that walk in each state that a rollback has undone.
 //
 // Promises:
 //

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"zodbrepl/filestorage"
+	"zodbrepl/incremental/catalog/branch"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/browse"
 	"zodbrepl/restore/browse/content"
@@ -19,6 +20,7 @@ import (
 type Matches struct {
 	browse.Answer
 	// Items are the current ones by path with the tools last, and then the deleted ones, the last deletion first.
+	// The undone ones follow, the last rollback first.
 	Items []Match `json:"matches"`
 	// Since is the transaction before which no deletion is known; 0: all that were asked for are.
 	Since filestorage.TID `json:"known_since_tid,omitzero"`
@@ -37,6 +39,8 @@ type Match struct {
 	Removal *browse.Change `json:"removed_by,omitempty"`
 	// Folder is the folder with which it was deleted; "": there is none.
 	Folder string `json:"removed_with,omitempty"`
+	// UndoneBy is the rollback that has undone the item, or the name that matches; IsDeleted is true then.
+	UndoneBy *branch.Rollback `json:"undone_by,omitempty"`
 	// Command gets the item. The caller sets it.
 	Command string `json:"command"`
 	browse.Restoration
@@ -49,6 +53,8 @@ type Match struct {
 	File *browse.ItemFile `json:"-"`
 
 	wasMoved bool // out of the folder that was asked for, and deleted there
+	uid      string
+	identity graph.Identity // zero if the request has no backups
 }
 
 // maxMatches is how many current items Find lists, and how many deleted ones. It is a variable for tests.
@@ -56,14 +62,18 @@ var maxMatches = 10_000
 
 // Find lists the items at or below the object of the request that have each word of a text in their id, their title
 // or the name of one file, or the text as their UID. It finds the deleted ones as Removed does, but also those that
-// went with their folder.
+// went with their folder. Last, it finds those that only the transactions have which a rollback has undone.
 //
 // After each file it calls each with the matches of that file.
 func Find(ctx context.Context, r browse.Request, q Query, each func(*browse.Answer, []Match) error) (
 	m Matches, err error) {
-	s := &finder{query: q, report: each}
-	s.removalWalk = newRemovalWalk(r, &m.Answer, s)
+	s := newFinder(r, &m.Answer, q, each)
+	s.undone = &undoneSearch{request: r, history: s}
 	err = s.run(ctx)
+	m.Since = s.end(ctx)
+	if err == nil && ctx.Err() == nil {
+		err = s.undone.run(ctx)
+	}
 
 	m.Items = s.reported
 	for _, item := range m.Items {
@@ -76,7 +86,6 @@ func Find(ctx context.Context, r browse.Request, q Query, each func(*browse.Answ
 		m.Warn("without Zope, the items are the objects in mappings, BTrees and public attributes; " +
 			"objects in lists, and plain values, are not searched")
 	}
-	m.Since = s.end(ctx)
 	return m, err
 }
 
@@ -87,6 +96,18 @@ type finder struct {
 	candidates       candidates
 	current, deleted matchList
 	reported         []Match
+
+	undone *undoneSearch // nil in the search of an undone state
+
+	// Only the search of an undone state has its rollback, and the UIDs that the site has at the moment of the request.
+	rollback *branch.Rollback
+	present  *presentUIDs
+}
+
+func newFinder(r browse.Request, a *browse.Answer, q Query, report func(*browse.Answer, []Match) error) *finder {
+	s := &finder{query: q, report: report}
+	s.removalWalk = newRemovalWalk(r, a, s)
+	return s
 }
 
 // matchList has the matches of one kind in the file that is being read.
@@ -125,6 +146,9 @@ func (s *finder) see(ctx context.Context, item sighting) {
 }
 
 func (s *finder) endFile(ctx context.Context) (more bool, err error) {
+	if s.round == 1 && s.undone != nil {
+		s.undone.fulls = s.file.Fulls
+	}
 	if s.round == 1 {
 		unread := s.addCurrent(ctx)
 		s.candidates = candidates{}
@@ -132,12 +156,20 @@ func (s *finder) endFile(ctx context.Context) (more bool, err error) {
 	}
 	s.noteLimit(s.deleted, "deleted items are listed")
 
-	found := slices.Concat(s.current.take(toolsLast), s.deleted.take(lastDeletionFirst))
+	deleted := s.deleted.take(lastDeletionFirst)
+	if s.undone != nil {
+		s.undone.mark(ctx, deleted)
+	}
+	return !s.deleted.isFull, s.publish(slices.Concat(s.current.take(toolsLast), deleted))
+}
+
+// publish passes matches to the caller, and adds them to the result.
+func (s *finder) publish(found []Match) (err error) {
 	if len(found) > 0 {
 		err = s.report(s.Answer, found)
 	}
 	s.reported = append(s.reported, found...)
-	return !s.deleted.isFull, err
+	return err
 }
 
 // noteLimit says if a list has left out a match.
@@ -196,7 +228,10 @@ func (s *finder) describe(ctx context.Context, item sighting, where string, file
 	last, _, err := item.view.Last()
 	s.Answer.AddProblem(item.Path, err)
 	m := Match{Item: item.Item, Origin: s.OriginOf(s.file), Where: where, LastTID: last.TID,
-		HasParent: browse.HasParent(item.state)}
+		HasParent: browse.HasParent(item.state), uid: item.state.UID()}
+	if s.HasBackups() {
+		m.identity = item.view.Identity(item.state)
+	}
 	translated := item.view.InLanguage(ctx, s.query.uid, m.Path, m.OID)
 	if translated != nil && strings.HasPrefix(translated.Path, strings.TrimSuffix(s.Answer.Path, "/")+"/") {
 		m.Path = translated.Path
@@ -216,6 +251,9 @@ func (s *finder) describe(ctx context.Context, item sighting, where string, file
 			m.Folder = d.Path
 		}
 		m.ScriptName = s.scriptName(ctx, item)
+	}
+	if s.rollback != nil {
+		s.markUndone(ctx, &m, item)
 	}
 
 	c := s.Answer.ReadItem(ctx, item.view, &m.Item, s.isZope, content.Brief)

@@ -3,12 +3,15 @@ package inventory_test
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"zodbrepl/fixtures"
+	"zodbrepl/incremental/backend"
 	"zodbrepl/internal/fault"
 	"zodbrepl/restore/browse"
 	. "zodbrepl/restore/browse/browsetest"
@@ -234,4 +237,28 @@ func TestAMemberWithoutANameIsCurrent(t *testing.T) {
 	s.Store("", SmallTree(NewsTree, Tuple{1}, Page))
 	rows, _ := findText(s, "first", "/", OnlyFile)
 	require.Equal(t, []string{"/Plone/news/" + browse.OIDName(Page)}, rows)
+}
+
+// countingSource counts how often a repository is listed.
+type countingSource struct {
+	backend.Source
+	listings atomic.Int64
+}
+
+func (c *countingSource) List(ctx context.Context, dir string) ([]fs.DirEntry, error) {
+	c.listings.Add(1)
+	return c.Source.List(ctx, dir)
+}
+
+func TestWithoutARollbackFindListsTheBackupsNoMoreThanRemoved(t *testing.T) {
+	s := NewSite(t)
+	s.BackupAll()
+	for _, data := range []string{s.G.Path(), ""} {
+		src := &countingSource{Source: s.Repo}
+		counted := func(r *browse.Request) { r.Data, r.Repository = data, src }
+		s.Removed("/", counted)
+		want := src.listings.Swap(0)
+		findText(s, "page", "/", counted)
+		require.Equal(t, want, src.listings.Load())
+	}
 }

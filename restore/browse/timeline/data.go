@@ -36,13 +36,15 @@ func (s *Source) openData(ctx context.Context) (_ *File, _ io.Closer, err error)
 	if err != nil {
 		return nil, nil, err
 	}
-	witness := s.witness(ctx) // first, because a live backup is never ahead of the file
+	backups := s.locate(ctx) // first, because a live backup is never ahead of the file
+	witness := catalog.Witness(backups)
 	f, err := s.openFile(ctx, direct, scan, witness)
 	if err != nil {
 		return nil, nil, err
 	}
 	if s.Repository != nil {
 		f.Repository, f.describe = s.Repository, describer(s.Repository)
+		f.Fulls = backups.Fulls
 	}
 
 	if f.Altered = s.knownDamage(ctx); f.Altered != nil && (s.NeedsIntact || s.IsExact) {
@@ -104,16 +106,16 @@ func (s *Source) openFile(ctx context.Context, direct, scan *filestorage.File,
 	return f, err
 }
 
-// witness returns the last transaction of the backups that have the moment, 0 if that is not known.
-func (s *Source) witness(ctx context.Context) filestorage.TID {
+// locate returns how the backups hold the moment, as far as that is known.
+func (s *Source) locate(ctx context.Context) catalog.Location {
 	if s.Repository == nil {
-		return 0
+		return catalog.Location{}
 	}
 	l, err := catalog.Locate(ctx, s.Repository, s.At)
 	if err != nil && !errors.Is(err, fault.Gap) && ctx.Err() == nil {
 		s.Log.Warn("Data.fs is read without a comparison with its backups", "err", err)
 	}
-	return catalog.Witness(l)
+	return l
 }
 
 // Continues returns false if the file is known to have another history than one that ends with a transaction.

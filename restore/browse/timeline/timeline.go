@@ -69,6 +69,8 @@ type File struct {
 	Chain repository.Stamp // "": it is Source.Data
 	// Repository is the copy that has the chain, or the backups of Source.Data; nil: there is none.
 	Repository backend.Source
+	// Fulls are the full backups of Repository, the oldest first; nil: none are known.
+	Fulls []repository.Increment
 	// Damage is the error about a chain that was made of a damaged Data.fs; nil: none is known.
 	Damage error
 	// Doubt says why the file may be missing the last transactions up to the moment; nil: nothing suggests that.
@@ -126,7 +128,7 @@ func (s Source) Each(ctx context.Context, use func(*File) (more bool, err error)
 	}
 	return restore.Snapshots(ctx, o, func(c *restore.Snapshot) (ok bool, err error) {
 		f := &File{View: graph.NewView(c.File, c.Index, c.End), Chain: c.Chain, Repository: c.Source,
-			Damage: c.Damage, Doubt: doubt, describe: c.Describe, trees: trees}
+			Fulls: c.Fulls(), Damage: c.Damage, Doubt: doubt, describe: c.Describe, trees: trees}
 		if s.At.TID != 0 {
 			if f.View, ok, err = f.UpTo(ctx, s.At.TID); !ok {
 				return true, err
