@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -61,7 +62,8 @@ func (s *contentSite) found(arguments string) (rows []string, m inventory.Matche
 }
 
 func ploneItem(oid filestorage.OID, uidDigit string, attributes ...any) fixtures.Record {
-	return graphtest.Item(oid, append(attributes, "portal_type", "Any", "_plone.uuid", strings.Repeat(uidDigit, 32))...)
+	uid := strings.Repeat(uidDigit, 32)
+	return graphtest.Item(oid, append(attributes, "portal_type", "Any", "_plone.uuid", uid)...)
 }
 
 func TestFindListsWhatARollbackHasUndone(t *testing.T) {
@@ -149,10 +151,7 @@ func TestFindSearchesTheJournalThatARollbackHasSetAside(t *testing.T) {
 	s := newContentSite(t, "directory")
 	to := s.g.LastTID()
 	live := s.start("backup --live --increment-every 1h")
-	until(t, "the live backup runs", func() bool {
-		journals, _ := filepath.Glob("repo/journal/*")
-		return len(journals) > 0
-	})
+	untilJournalExists(t)
 	added := s.addFile(20, "journal.pdf")
 	s.untilShipped()
 	live.stop(t, syscall.SIGKILL)
@@ -196,7 +195,7 @@ func TestLogAndStatusMarkARollback(t *testing.T) {
 	undone := s.store(graphtest.Item(pageOID, "title", "undone"))
 	s.rollBack(to)
 
-	whole := "rolled back to transaction " + to.String() + ` \(.*\); --at ` + undone.String() + " reads the undone work"
+	whole := fmt.Sprintf(`rolled back to transaction %s \(.*\); --at %s reads the undone work`, to, undone)
 	require.Regexp(t, `full, .*\n +`+whole, s.run(0, "log"))
 	require.Regexp(t, `\nrollback +\d{4}-.* ago\): `+whole, s.run(0, "status"))
 	require.NotContains(t, s.run(0, "check"), "roll")

@@ -30,10 +30,7 @@ func TestCommitsThatAPromotionHasLeftBehindAreReadByTheirTids(t *testing.T) {
 			inIncrement := s.addFile(10, "increment.pdf")
 			s.run(0, "backup A -r repo --target WRITE")
 			live := s.start("backup --live --increment-every 1h A -r repo --target WRITE")
-			until(t, "the live backup runs", func() bool {
-				journals, _ := filepath.Glob("repo/journal/*")
-				return len(journals) > 0
-			})
+			untilJournalExists(t)
 			inJournal := s.addFile(20, "journal.pdf")
 			s.untilShipped()
 			live.stop(t, syscall.SIGKILL)
@@ -68,6 +65,13 @@ func TestCommitsThatAPromotionHasLeftBehindAreReadByTheirTids(t *testing.T) {
 				"add --discard")
 		})
 	}
+}
+
+func untilJournalExists(t *testing.T) {
+	until(t, "the live backup runs", func() bool {
+		journals, _ := filepath.Glob("repo/journal/*")
+		return len(journals) > 0
+	})
 }
 
 // untilNextStamp waits until the clock has passed the name of the old master's last increment. A bucket cannot rename

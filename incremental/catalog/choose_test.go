@@ -17,7 +17,7 @@ func TestWeigh(t *testing.T) {
 	copyOf := func(at filestorage.TID, epoch int, number int64, upto filestorage.TID, changes ...change) Candidate {
 		head := history.Name{Epoch: epoch, Number: number}
 		c := Candidate{Location: Location{Lineage: "ours", Epoch: epoch, Entry: head, Upto: upto, Ends: upto < at,
-			head: head, listed: head, at: Moment{TID: at}, fulls: []repository.Increment{{MD5: "1"}}}}
+			head: head, listed: head, at: Moment{TID: at}, Fulls: []repository.Increment{{MD5: "1"}}}}
 		for _, change := range changes {
 			change(&c)
 		}

@@ -99,7 +99,7 @@ type Copy struct {
 	isRemembered bool
 	// rolledBack is when the master recorded a rollback that this standby has yet to follow; zero: there is none.
 	rolledBack time.Time
-	// newestFull is the full backup of the newest chain, and measured the repository that has it; nil: it was not read.
+	// newestFull is the full backup of the newest chain in the repository measured, which is nil if it was not read.
 	newestFull history.Record
 	measured   backend.Source
 	// keyDrilled is when the newest drill without a fault began in an encrypted repository, perhaps zero; nil for

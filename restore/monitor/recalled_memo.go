@@ -59,7 +59,7 @@ func readWithMemos(ctx context.Context, o StatusOptions, mayAbridge bool) (Statu
 	}
 	if o.WithReach {
 		s.readCoverage(ctx, prepared)
-		s.readLastRollback(ctx)
+		s.LastRollback = lastRollback(ctx, s.Copies, s.Data)
 	}
 	return s, nil
 }

@@ -48,20 +48,20 @@ func (a *assessment) assessRollback(c Copy) {
 		c.Where+" has not followed the rollback")
 }
 
-// readLastRollback sets LastRollback from the first copy that has the undone work, or else the first that has the
-// backup of the rollback. It reads nothing unless the newest full backup of a copy names a rollback.
-func (s *Status) readLastRollback(ctx context.Context) {
+// lastRollback returns the newest rollback from the first copy that has the undone work, or else from the first that
+// has its backup; nil: none has. It reads nothing unless the newest full backup of a copy names a rollback.
+func lastRollback(ctx context.Context, copies []Copy, data string) (found *branch.Rollback) {
 	var last history.Name
-	for _, c := range s.Copies {
+	for _, c := range copies {
 		if c.measured != nil && c.newestFull.Data.HasRollbackAfter(last) {
 			last = c.newestFull.Data.LastRollback()
 		}
 	}
 	if last == (history.Name{}) {
-		return
+		return nil
 	}
 
-	for _, c := range s.Copies {
+	for _, c := range copies {
 		if c.measured == nil || c.newestFull.Data.LastRollback() != last {
 			continue
 		}
@@ -70,10 +70,10 @@ func (s *Status) readLastRollback(ctx context.Context) {
 			continue
 		}
 		if r.Undone != 0 {
-			_ = r.FindTo(ctx, s.Data, 0) // with this limit it reads no backup, and cannot fail
-			s.LastRollback = &r
-			return
+			_ = r.FindTo(ctx, data, 0) // with this limit it reads no backup, and cannot fail
+			return &r
 		}
-		s.LastRollback = cmp.Or(s.LastRollback, &r)
+		found = cmp.Or(found, &r)
 	}
+	return found
 }

@@ -39,7 +39,7 @@ func (n *Name) findByUID(ctx context.Context, v View) (*Found, error) {
 		return nil, err
 	}
 
-	if translated := found.View.InLanguage(ctx, s.uid, found.Path, found.OID); translated != nil {
+	if translated := InLanguage(ctx, found.View, s.uid, found.Path, found.OID); translated != nil {
 		found.Location = translated.Location
 	}
 

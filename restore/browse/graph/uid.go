@@ -60,7 +60,7 @@ func languageOf(uid string) string {
 
 // InLanguage returns a shared asset at its path in the language of a UID's suffix. It returns nil if the UID has no
 // suffix, or the asset has no such path. path is that of the asset in any language.
-func (v View) InLanguage(ctx context.Context, uid, path string, oid filestorage.OID) *Found {
+func InLanguage(ctx context.Context, v View, uid, path string, oid filestorage.OID) *Found {
 	language := languageOf(uid)
 	if language == "" {
 		return nil

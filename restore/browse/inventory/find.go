@@ -99,7 +99,7 @@ type finder struct {
 
 	undone *undoneSearch // nil in the search of an undone state
 
-	// Only the search of an undone state has its rollback, and the UIDs that the site has at the moment of the request.
+	// The search of an undone state has its rollback, and the UIDs that the site has at the moment of the request.
 	rollback *branch.Rollback
 	present  *presentUIDs
 }
@@ -232,7 +232,7 @@ func (s *finder) describe(ctx context.Context, item sighting, where string, file
 	if s.HasBackups() {
 		m.identity = item.view.Identity(item.state)
 	}
-	translated := item.view.InLanguage(ctx, s.query.uid, m.Path, m.OID)
+	translated := graph.InLanguage(ctx, item.view, s.query.uid, m.Path, m.OID)
 	if translated != nil && strings.HasPrefix(translated.Path, strings.TrimSuffix(s.Answer.Path, "/")+"/") {
 		m.Path = translated.Path
 	}
