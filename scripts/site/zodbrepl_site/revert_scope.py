@@ -121,6 +121,8 @@ class OneAccount(Everybody):
         ids = {self.id_in(user) for user in self._history.users}
         if name in ids:
             return name
+        if name.strip("/ ") in {user.strip("/ ") for user in self._history.users}:  # with its user folder
+            return self.id_in(name)
 
         # The account may have been deleted since.
         sources = (item_tree.at_path(each, "acl_users/source_users") for each in (site, self.site(0)))
