@@ -448,8 +448,9 @@ class Batches(RevertCase):
             edit(page, by=THIEF, title="Spam")
             delete(page, by=THIEF)
 
-        with mock.patch.object(revert_batches, "MAX_BATCH", 3), mock.patch.object(revert_history, "MAX_OPEN_STATES", 4):
-            self.revert_thief(at)
+        with mock.patch.object(revert_batches, "MAX_BATCH", 3):
+            with mock.patch.object(revert_history, "MAX_OPEN_STATES", 4):
+                self.revert_thief(at)
         self.assert_titles_are_right(8)
 
     def test_a_pack_during_a_run_ends_it_and_the_next_run_reads_the_backups(self):

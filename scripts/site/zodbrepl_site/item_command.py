@@ -85,6 +85,7 @@ def parse(words: list[str]) -> argparse.Namespace:
 
 def main(app: Any, words: list[str]) -> int:
     arguments = parse(words)
+    app = item_session.new_request(app)
     try:
         item_source.require_names(arguments.items)
         item_session.refuse_root(app)

@@ -53,13 +53,18 @@ def refuse_root(app: Any) -> None:
             )
 
 
-def enter_site(app: Any, path: str) -> Any:
-    """Returns a site as a new request of a Manager has it. An earlier request may have cached outdated answers."""
+def new_request(app: Any) -> Any:
+    """Returns the root as a new request of a Manager has it. An earlier request may have cached outdated answers."""
     app = makerequest(aq_base(app))
     app.REQUEST["PARENTS"] = [app]
     setRequest(app.REQUEST)
     newSecurityManager(None, UnrestrictedUser(USER, "", ["Manager"], []).__of__(app.acl_users))
+    return app
 
+
+def enter_site(app: Any, path: str) -> Any:
+    """Returns a site in a new request."""
+    app = new_request(app)
     site = item_tree.at_path(app, path)
     if not ISiteRoot.providedBy(site):
         raise Error(f"this Zope has no Plone site at {path}\n  next: give the zope.conf of the site's instance")
