@@ -3,6 +3,7 @@
 import unittest
 
 from editing import ASSETS, FOLDER, create, delete, edit, install_languages, picture, rename, restore, site, upload
+from site_facts import relations
 
 install_languages(site)
 
@@ -56,21 +57,25 @@ class Languages(unittest.TestCase):
         self.assertEqual("de", site.request("GET", "/de/wandering/page")["language"]["token"])
 
     def test_a_translation_gets_todays_value_of_a_field_that_all_languages_share(self):
-        from plone.app.dexterity.behaviors.metadata import IDublinCore, IOwnership
+        from plone.app.dexterity.behaviors.metadata import IDublinCore
         from plone.app.multilingual.dx.interfaces import ILanguageIndependentField
+        from plone.app.relationfield.behavior import IRelatedItems
         from zope.interface import alsoProvides, noLongerProvides
 
-        field = IDublinCore["rights"]
-        self.assertIs(field, IOwnership["rights"])
-        alsoProvides(field, ILanguageIndependentField)
-        self.addCleanup(noLongerProvides, field, ILanguageIndependentField)
-        page = create("/en/licence", rights="old")
-        german = create("/de/lizenz", translation_of=page, language="de", rights="old")
+        for field in IDublinCore["rights"], IRelatedItems["relatedItems"]:
+            alsoProvides(field, ILanguageIndependentField)
+            self.addCleanup(noLongerProvides, field, ILanguageIndependentField)
+        old, new = create("/en/old-terms"), create("/en/new-terms")
+        page = create("/en/licence")
+        german = create("/de/lizenz", translation_of=page, language="de")
+        edit(page, rights="old", relatedItems=[old])
         at = delete(german)
-        edit(page, rights="new")
+        edit(page, rights="new", relatedItems=[new])
 
         self.restore(german, "--at", at)
         self.assertEqual("new", site.request("GET", german)["rights"])
+        with site.plone() as plone:
+            self.assertEqual([("relatedItems", "/Plone" + german, "/Plone" + new)], relations(plone.de.lizenz))
 
     def test_a_revert_changes_an_asset_once_and_leaves_the_language_of_a_moved_page(self):
         asset = create("/en/assets/prices", "File", file=upload("prices.txt", b"right"))

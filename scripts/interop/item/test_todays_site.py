@@ -199,6 +199,20 @@ class SharedObjects(Case):
         with site.plone() as plone:
             self.assertIs(plone[self.top[1:]]["a"].votes, plone[self.top[1:]]["b"].votes)
 
+    def test_a_damaged_record_elsewhere_in_the_site_is_no_obstacle(self):
+        from zodbrepl_site import item_shared
+
+        def load_with_damage(connection, number):
+            record = load(connection, number)
+            return record[:-20] if b"damaged-page" in record else record
+
+        self.create("damaged-page")
+        page = self.create("page")
+        load = item_shared._load
+        with mock.patch.object(item_shared, "_load", load_with_damage):
+            self.restore(page, "--at", delete(page))
+        self.assertEqual("page", site.request("GET", page)["title"])
+
     def test_an_oid_that_was_given_out_again_is_another_object(self):
         from ZODB.utils import z64
 

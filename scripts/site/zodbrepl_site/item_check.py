@@ -27,9 +27,11 @@ def check(job: Job) -> None:
         for place in item_lookup.in_each_language(item.new).values():
             problems += [f"{path_of(place)}: {problem}" for problem in _of_catalog(job, place)]
 
-        found = [*_of_relations(item.new, now), *_of_folder(item.new)]
+        found = list(_of_relations(item.new, now))
         if item.is_copy:
-            found += [*_of_permissions(job, item.new), *_of_translations(job, item.new)]
+            found += _of_targets(item.new, now)
+            found += _of_permissions(job, item.new)
+            found += _of_translations(job, item.new)
         problems += [f"{path_of(item.new)}: {problem}" for problem in found]
 
     if problems:
@@ -76,20 +78,14 @@ def _of_relations(item: Any, now: item_relations.Registry) -> Iterator[str]:
         yield "its intid does not lead to it"
         return
 
-    listed = now.from_item(item)
-    for name, relation in item_relations.in_fields(item):
-        if not relation.isBroken() and not any(relation.to_id == r.to_id and name == r.from_attribute for r in listed):
-            yield f"its relation {name} is not in the relation catalog"
-
-    for relation in listed:
-        if aq_base(relation.from_object) is not aq_base(item):
-            yield f"its relation {relation.from_attribute} begins at another object"
+    for name, _ in item_relations.unlisted(item, now):
+        yield f"its relation {name} is not in the relation catalog"
 
 
-def _of_folder(item: Any) -> Iterator[str]:
-    if hasattr(aq_base(item), "_tree") and item._tree is not None:
-        if item.objectCount() != len(item._tree) or set(item.objectIds()) != set(item._tree):
-            yield "its count or its order does not match its items"
+def _of_targets(item: Any, now: item_relations.Registry) -> Iterator[str]:
+    for relation in now.from_item(item):
+        if not relation.isBroken() and now.intids.queryObject(relation.to_id) is None:
+            yield f"its relation {relation.from_attribute} leads to no object"
 
 
 def _of_translations(job: Job, item: Any) -> Iterator[str]:

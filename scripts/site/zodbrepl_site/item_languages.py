@@ -8,7 +8,7 @@ from Acquisition import aq_base, aq_inner, aq_parent
 from zope.globalrequest import getRequest
 from zope.interface import providedBy
 
-from . import item_lookup, item_tree
+from . import item_lookup, item_relations, item_tree
 from .item_job import Job
 from .item_tree import path_of
 
@@ -68,18 +68,24 @@ def join_groups(job: Job) -> None:
             restored[key] = item.new
 
 
-def copy_shared_fields(job: Job) -> list[Any]:
-    """Gives the items today's values of the fields that all translations have in common. Returns the changed items.
+def copy_shared_fields(job: Job) -> None:
+    """Gives the items today's values of the fields that all translations have in common.
 
     Otherwise the next edit of a restored item would copy the outdated values to its translations.
     """
     if not is_multilingual():
-        return []
+        return
     from plone.app.multilingual.interfaces import ILanguageIndependentFieldsManager
 
-    changed = []
+    now = item_relations.Registry(job.site)
     for item in job.copies():
         others = [other for other in translations(job, item.new) if item_tree.uid_of(other) not in job.by_uid]
-        if others and ILanguageIndependentFieldsManager(others[0]).copy_fields(item.new):
-            changed.append(item.new)
-    return changed
+        before = item_relations.in_fields(item.new)
+        if not others or not ILanguageIndependentFieldsManager(others[0]).copy_fields(item.new):
+            continue
+
+        kept = {id(relation) for _, relation in item_relations.in_fields(item.new)}
+        for _, relation in before:
+            if id(relation) not in kept and now.intids.queryId(relation) is not None:
+                now.catalog.unindex(relation)
+        item_relations.index_fields(item.new, now)

@@ -116,15 +116,17 @@ def in_fields(item: Any) -> list[tuple[str, Any]]:
     return [(name, relation) for name, relation in found if relation is not None]
 
 
+def unlisted(item: Any, now: Registry) -> list[tuple[str, Any]]:
+    """Is like in_fields, for the relations that the relation catalog does not have."""
+    listed = {(relation.from_attribute, relation.to_id) for relation in now.from_item(item)}
+    return [(name, relation) for name, relation in in_fields(item) if (name, relation.to_id) not in listed]
+
+
 def index_fields(item: Any, now: Registry) -> None:
-    """Lists the relations of an item's fields in the relation catalog, in place of those that the fields had."""
+    """Adds the relations of an item's fields to the relation catalog."""
     from z3c.relationfield.event import _setRelation
 
-    held = in_fields(item)
-    for relation in now.from_item(item):
-        if relation.from_attribute in vars(aq_base(item)) and any(name == relation.from_attribute for name, _ in held):
-            now.catalog.unindex(relation)
-    for name, relation in held:
+    for name, relation in unlisted(item, now):
         _setRelation(item, name, relation)
 
 
@@ -138,9 +140,7 @@ def restore(job: Job) -> None:
 
     # The relation catalog of the earlier state may have been incomplete, and a shared item has today's fields.
     for item in job.each():
-        listed = {id(relation) for relation in now.from_item(item.new)}
-        if any(id(relation) not in listed for _, relation in in_fields(item.new)):
-            index_fields(item.new, now)
+        index_fields(item.new, now)
 
     broken_by_path: dict[str, list[Any]] = {}
     for relation in now.find(to_id=None):

@@ -17,12 +17,6 @@ from .item_states import tid_of
 
 Step = Callable[[Job], None]
 
-
-def _copy_shared_fields(job: Job) -> None:
-    for item in item_languages.copy_shared_fields(job):
-        item_relations.index_fields(item, item_relations.Registry(job.site))
-
-
 # Without one of these, the site would be wrong.
 REQUIRED: list[Step] = [
     item_access.apply_workflows,
@@ -30,7 +24,7 @@ REQUIRED: list[Step] = [
     item_languages.join_groups,
     item_relations.register,
     item_relations.restore,
-    _copy_shared_fields,
+    item_languages.copy_shared_fields,
 ]
 # Each of these may fail alone. The catalog needs the results of the first ones, and the last ones need the catalog.
 BEFORE_CATALOG: list[tuple[str, Step]] = [

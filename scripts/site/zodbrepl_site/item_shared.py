@@ -85,8 +85,8 @@ class SiteObjects:
                     uid = records.uid_in(record)
                     if uid is not None and uid not in uids and number != own:
                         deleted.append(number)  # or an item of another site
-                    elif record and get_pickle_metadata(record) not in NOT_FOLLOWED:
-                        pending.extend(to for to in map(u64, referencesf(record)) if referrers.insert(to, number))
+                    else:
+                        pending.extend(to for to in _followed(record) if referrers.insert(to, number))
 
                     count += 1
                     if count % PROGRESS_OBJECTS == 0:
@@ -103,3 +103,13 @@ def _load(connection: Any, number: int) -> bytes:
         return bytes(connection._storage.load(p64(number))[0])
     except POSKeyError:
         return b""
+
+
+def _followed(record: bytes) -> list[int]:
+    """Returns the references to follow. A damaged record has none, and must not prevent a restoration."""
+    try:
+        return [] if get_pickle_metadata(record) in NOT_FOLLOWED else [u64(oid) for oid in referencesf(record)]
+    except MemoryError:
+        raise
+    except Exception:
+        return []

@@ -57,12 +57,29 @@ class Revert:
         self.batches.run(self._revert_fields, items, "compared")
 
     def _restore_deleted(self) -> list[Known]:
-        """Walks through the folders, as they were and as they are. Returns the items that the site has afterwards."""
+        """Returns the items that the site has afterwards. A restored folder may have lost items before its deletion."""
         seen = {known.uid for known in self._tops}
-        tried: set[str] = set()
-        pending = deque(self._tops)
         present: list[Known] = []
-        deleted: list[Known] = []
+        starts = self._tops
+        tried: set[Known] = set()
+        while starts:
+            deleted = self._walk(starts, seen, present)
+
+            # The last deletion is undone first: that gives back the order of a folder.
+            missing = sorted((known for known in deleted if known not in tried), key=deleted.__getitem__, reverse=True)
+            tried.update(missing)
+            starts = self.batches.run(self._restore, missing, "restored")
+
+        self.batches.require_history()
+        return present
+
+    def _walk(self, starts: list[Known], seen: set[str], present: list[Known]) -> dict[Known, int]:
+        """Walks through folders as they were and as they are, and adds the items that the site has to present.
+
+        Returns the deleted items that should come back, each with the state to take it from.
+        """
+        pending = deque(starts)
+        deleted = {}
         while pending:
             site = self.batches.begin()
             for _ in range(min(WALK_BATCH, len(pending))):
@@ -70,30 +87,22 @@ class Revert:
                 item = known.in_site(site)
                 if item is not None:
                     present.append(known)
-                elif known.uid not in tried and self._may_come_back(known):
-                    deleted.append(known)
+                elif (number := self._state_to_restore(known)) is not None:
+                    deleted[known] = number
                     continue
 
                 for member in self._members(known, item):
                     if member.uid not in seen:
                         seen.add(member.uid)
                         pending.append(member)
-            self.batches.progress(f"found {len(present)} items, and {len(deleted)} deleted ones")
+            self.batches.progress(f"items found: {len(present)}, deleted ones: {len(deleted)}")
+        return deleted
 
-            if not pending:
-                restored = self.batches.run(self._restore, deleted, "restored")
-                tried.update(known.uid for known in restored)
-                pending += restored
-                deleted.clear()
-
-        self.batches.require_history()
-        return present
-
-    def _may_come_back(self, known: Known) -> bool:
+    def _state_to_restore(self, known: Known) -> int | None:
         try:
-            return self._scope.state_to_restore(known) is not None
+            return self._scope.state_to_restore(known)
         except Refusal:
-            return True  # its batch reports the reason
+            return 0  # its batch reports the reason
 
     def _members(self, known: Known, item: Any) -> list[Known]:
         if item is not None and not item_tree.is_container(item):
