@@ -34,7 +34,7 @@ type Parts struct {
 // Share is the parts to which one reference of an item leads.
 type Share struct {
 	OIDs   []filestorage.OID  // breadth first, without the holders of members
-	Sum    uint64             // differs in a view in which any of them has another record
+	Sum    uint64             // differs in a view in which any of them has changed
 	Newest filestorage.Record // position 0: there is no part
 	// IsCut reports that there may be more parts: a limit was reached, or their owner is not known.
 	IsCut bool
@@ -183,7 +183,7 @@ func (p *Parts) read(s *Share, oid filestorage.OID, isHolder bool) *leads {
 
 func (p *Parts) add(s *Share, l *leads) {
 	p.isOwn[l.OID] = true
-	s.Sum += mix(uint64(l.OID), uint64(l.TID))
+	s.Sum += mix(uint64(l.OID), l.revision)
 	if l.Pos > s.Newest.Pos {
 		s.Newest = l.Record
 	}
@@ -198,8 +198,9 @@ type leads struct {
 	parent           filestorage.OID
 	hasParent        bool
 	hasUID, isBlob   bool
-	isGeneric        bool  // its class is one of ZODB's
-	end              int64 // of the last view that is known to have the record
+	isGeneric        bool   // its class is one of ZODB's
+	revision         uint64 // differs after a change of the object
+	end              int64  // of the last view that is known to have the record
 }
 
 type leadsKey struct {
@@ -244,6 +245,9 @@ func (w *Walk) leadsOf(key leadsKey) (*leads, error) {
 	return l, nil
 }
 
+// relationClass is that of Plone's relations. Each edit of an item stores them again, so only a new target is a change.
+const relationClass = "z3c.relationfield.relation.RelationValue"
+
 var (
 	genericPackages = []string{"BTrees", "persistent", "Persistence", "ZODB"}
 	// chunkClasses have a piece of a file, and lead to the next. All pieces are written at once.
@@ -264,7 +268,7 @@ func (r Record) HasGenericClass() bool {
 
 func (v View) parseLeads(r Record, key leadsKey) (*leads, error) {
 	class := r.Class.String()
-	l := &leads{Record: r.Record, isBlob: r.Class.IsBlob(), end: v.end}
+	l := &leads{Record: r.Record, isBlob: r.Class.IsBlob(), revision: uint64(r.TID), end: v.end}
 	l.isGeneric = isGeneric(class)
 	if slices.Contains(chunkClasses, class) {
 		return l, nil
@@ -282,6 +286,9 @@ func (v View) parseLeads(r Record, key leadsKey) (*leads, error) {
 	parent, _ := x.Item("__parent__")
 	l.parent, l.hasParent = parent.Strong()
 	l.hasUID = x.Text(uidAttributes...) != ""
+	if target, ok := x.Item("to_id"); ok && class == relationClass {
+		l.revision = (&Digester{Refer: func(Reference) uint64 { return 0 }}).Digest(target)
+	}
 
 	isListed := map[filestorage.OID]bool{}
 	if key.isHolder && x.in != nil {

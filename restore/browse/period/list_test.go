@@ -146,6 +146,9 @@ func TestAChangeOfAnyPartIsFound(t *testing.T) {
 		return Item(field, "raw", words, "size", 1, "mimetype", "text/html")
 	}
 	holding := func(id OID) fixtures.Record { return Item(id, "portal_type", "Document", "rows", field) }
+	relation := func(target int) fixtures.Record {
+		return Object(field, "z3c.relationfield.relation\nRelationValue", Dict{"__parent__", Page, "to_id", target})
+	}
 
 	for name, c := range map[string]struct {
 		before []fixtures.Record
@@ -165,6 +168,9 @@ func TestAChangeOfAnyPartIsFound(t *testing.T) {
 		"deep in an annotation": {[]fixtures.Record{annotated, tree, having("form", field), Mapping(field, "a", part),
 			SmallTree(part, 1, other), Mapping(other)}, Mapping(other, "answer", 1),
 			[]string{"changed /Plone/news/page [editor] [__annotations__[form]]"}},
+		"the target of a relation": {[]fixtures.Record{holding(Page), relation(1)}, relation(2),
+			[]string{"changed /Plone/news/page [editor] [rows]"}},
+		"no relation that is stored again": {[]fixtures.Record{holding(Page), relation(1)}, relation(1), nil},
 		"no comment": {[]fixtures.Record{annotated, tree, having("plone.app.discussion:conversation", field),
 			Mapping(field, "a", part), Item(part)}, Item(part, "text", "a"), nil},
 		"nothing that Plone writes for itself": {[]fixtures.Record{Item(Page)}, Item(Page, "_old_path", Tuple{"a"},
