@@ -38,7 +38,7 @@ from zope.component import getUtility
 THIEF = add_user("thief", "Manager")
 EDITOR = add_user("editor", "Manager")
 SCRIPT = SCRIPTS / "restore_item.py"
-TEXT = "blocks" if IS_VOLTO else "text"
+TEXT = ["blocks", "blocks_layout"] if IS_VOLTO else ["text"]
 
 
 def text(words):
@@ -77,6 +77,9 @@ class RevertCase(Case):
     def revert_thief(self, at, *words, code=0):
         return self.revert(at, "--user", "thief", *words, code=code)
 
+    def undo(self, output):
+        self.restore(self.top, "--revert", *re.search("repeat this command with: (.*)", output)[1].split())
+
     def assert_second_run_changes_nothing(self, at, *words, code=0):
         before = site.last_tid()
         self.assertIn("reverted: 0, restored: 0", self.revert(at, *words, code=code))
@@ -109,7 +112,7 @@ class Everything(RevertCase):
         self.assertEqual(lines("would revert", dry), lines("reverted", output))
         self.assertEqual(["/file: file", "/image: image"], lines("reverted", output)[:2])
         listed = lines("reverted", output)[2].removeprefix("/page: ").split(", ")
-        self.assertCountEqual(["title", "subjects", "effective", "exclude_from_nav", "relatedItems", TEXT], listed)
+        self.assertCountEqual(["title", "subjects", "effective", "exclude_from_nav", "relatedItems", *TEXT], listed)
 
         self.assertEqual(was, content(*items))
         self.assertEqual(thumb, site.request("GET", image + "/@@images/image/thumb", accept="*/*"))
@@ -122,7 +125,7 @@ class Everything(RevertCase):
         self.assertEqual(["page", "Spam"], [version[3] for version in now[page + ": versions"][:2]])
         self.assert_second_run_changes_nothing(at)
 
-        self.restore(self.top, *re.search("to undo these edits: (.*)", output)[1].split())
+        self.undo(output)
         self.assertEqual(ruined, content(*items))
 
     def test_deleted_items_come_back_and_the_rest_is_listed(self):
@@ -150,8 +153,8 @@ class Everything(RevertCase):
 
         dry = self.revert(at, "--dry-run", code=6)
         output = self.revert(at, code=6)
-        self.assertEqual(dry.replace("would restore", "restored").replace("would revert", "reverted").split("\n")[:-2],
-                         output.split("\n")[:-2])
+        done = [line for line in output.splitlines() if not line.startswith("to undo")]
+        self.assertEqual(done, re.sub("would (restor|revert)e?", r"\1ed", dry).splitlines()[:-1])
         self.assertRegex(output, f"not reverted: /Plone{replaced}: the path .* is taken")
         left = [
             "/new: it is new",
@@ -362,8 +365,23 @@ class OneAccount(RevertCase):
         edit(event, by=EDITOR, end="2020-01-01T11:00:00Z")
         was = content(event)
 
-        self.assertIn("start: editor has changed it since", self.revert_thief(at, code=6))
+        self.assertIn("start, end: editor has changed it since", self.revert_thief(at, code=6))
         self.assertEqual(was, content(event))
+
+        at = site.last_tid()
+        edit(event, by=THIEF, end="2021-01-01T11:00:00Z")
+        self.assertEqual(["/event: end"], lines("reverted", self.revert_thief(at)))
+
+    def test_a_revert_that_was_undone_can_be_repeated(self):
+        page = self.create("page")
+        at = site.last_tid()
+        edit(page, by=THIEF, title="Spam")
+
+        for _ in range(2):
+            output = self.revert_thief(at)
+            self.assertEqual("page", title(page))
+            self.undo(output)
+            self.assertEqual("Spam", title(page))
 
     def test_an_item_that_was_renamed_or_restored_meanwhile_keeps_its_history(self):
         renamed, restored = self.create("renamed"), self.create("restored")
@@ -385,7 +403,7 @@ class OneAccount(RevertCase):
             plone.acl_users.source_users.addUser(user_id, "gone@example.org", "Secret-12345")
             plone.acl_users.portal_role_manager.assignRoleToPrincipal("Manager", user_id)
             transaction.commit()
-        page = self.create("page")
+        page = self.create("page", relatedItems=[self.create("other")])
         site.run(ZODBREPL, "backup", "-f", "Data.fs", "--blobs", "blobs", "-r", "repo", "--name", "sound")
         edit(page, by="gone@example.org:Secret-12345", title="Spam")
         edit(page, by=EDITOR, description="Better")
@@ -395,6 +413,7 @@ class OneAccount(RevertCase):
 
         ls = [ZODBREPL, "ls", "/Plone" + self.top, "--since", "name:sound", "--user", "gone@example.org", "-r", "repo"]
         done = site.run(*ls)
+        self.assertRegex(done.stdout, "(?m)changed by .*gone@example.org, .*: title$")
         line = re.search(r"(?m)^ *(zconsole run .*--revert.*)", done.stdout + done.stderr)[1]
         self.assertIn(json.dumps(line), site.run(*ls, "--json").stdout)
         site.run("sh", "-c", line.replace("ZOPE.CONF", shlex.quote(str(site.conf))))
@@ -453,6 +472,23 @@ class Batches(RevertCase):
                 self.revert_thief(at)
         self.assert_titles_are_right(8)
 
+    def test_the_undo_of_an_interrupted_run_covers_the_run_that_finishes_it(self):
+        at = self.ruin(5)
+        commit = item_session.commit
+        commits = itertools.count()
+
+        def fail_at_the_third(description):
+            if next(commits) == 2:
+                raise KeyboardInterrupt
+            commit(description)
+
+        with mock.patch.object(revert_batches, "MAX_BATCH", 2), mock.patch.object(item_session, "say") as say:
+            with mock.patch.object(item_session, "commit", fail_at_the_third), self.assertRaises(KeyboardInterrupt):
+                self.revert_thief(at)
+        self.revert_thief(at)
+        self.undo("\n".join(call.args[0] for call in say.call_args_list))
+        self.assertEqual(["Spam"] * 4, [title(f"{self.top}/p{number}") for number in range(1, 5)])
+
     def test_a_pack_during_a_run_ends_it_and_the_next_run_reads_the_backups(self):
         at = self.ruin(6)
         backup()
@@ -500,7 +536,7 @@ class Batches(RevertCase):
 
 class Decisions(unittest.TestCase):
     def test_the_last_changes_of_the_account_are_undone_and_no_other(self):
-        # Each word is a user and a value: t is the account, e another user, ? unknown. The value at first is 0.
+        # Each word is a user and a value: t is the account, e another user, s this script, ? unknown. It begins at 0.
         cases = {
             "": (None, None),
             "e1": (None, None),
@@ -514,11 +550,13 @@ class Decisions(unittest.TestCase):
             "t1 t0 e2": (None, None),
             "t1 e2 t3": ("2", "e"),
             "t1 e2 t3 e2": (None, "e"),
+            "t1 s0 s1": ("0", None),
+            "t0 e1 s0": (None, None),
             "?1": (None, "?"),
             "?0 t1": ("0", None),
             "?1 t2": ("1", "?"),
         }
         for history, want in cases.items():
-            changes = [Change(value, 0, user == "t", None if user == "?" else user) for user, value in history.split()]
+            changes = [Change(v, 0, u == "t", None if u == "?" else u, u == "s") for u, v in history.split()]
             target, obstacle = decide([Change("0"), *changes])
             self.assertEqual(want, (target and target.value, obstacle and (obstacle.user or "?")), history)

@@ -154,12 +154,12 @@ def _passed_on(arguments: argparse.Namespace) -> list[str]:
     return [f"--{option}={value}" for option, value in values.items() if value is not None]
 
 
-def ask(arguments: argparse.Namespace, words: list[str]) -> Any:
+def ask(arguments: argparse.Namespace, words: list[str], failure: str) -> Any:
     """Returns the JSON of a command of zodbrepl about the backups. zodbrepl prints its own errors."""
     command = [_find_program(arguments.zodbrepl), *words, "--json", "--log-level=error", *_passed_on(arguments)]
     done = subprocess.run(command, stdout=subprocess.PIPE, close_fds=False)
     if done.returncode:
-        raise Error(f"cannot read the backups: zodbrepl {words[0]} has failed", _exit_code(done.returncode))
+        raise Error(failure, _exit_code(done.returncode))
     return json.loads(done.stdout)
 
 

@@ -18,7 +18,7 @@ from .earlier import Error
 from .item_job import Report
 from .item_session import say
 from .item_shared import SiteObjects
-from .revert_batches import LEFT, NOT_REVERTED, RESTORED, REVERTED
+from .revert_batches import LEFT, NOT_REVERTED, OF_A_DRY_RUN, RESTORED, REVERTED
 from .revert_run import Revert
 
 INCOMPLETE = 6
@@ -67,7 +67,7 @@ def parse(words: list[str]) -> argparse.Namespace:
     if arguments.server and arguments.at:
         parser.error("--at cannot be used with --from: give the moment to that server")
     if not arguments.server and not arguments.at:
-        parser.error("--at is required; zodbrepl ls --deleted shows it for each deleted item")
+        parser.error("--at is required; zodbrepl ls --deleted and ls --since print the command with it")
 
     if arguments.user is not None and not (arguments.revert and arguments.user.strip()):
         parser.error("--user needs a name, and --revert")
@@ -152,19 +152,15 @@ def revert(app: Any, arguments: argparse.Namespace, opened: contextlib.ExitStack
     run = Revert(app, arguments, opened)
     counts = run.batches.counts
 
-    def has_committed() -> bool:
-        return bool(counts[RESTORED] or counts[REVERTED]) and not arguments.dry_run
-
     try:
         with _reporting_failures():
             run.run()
     except Error as error:
-        if not has_committed():
+        if arguments.dry_run or not counts[RESTORED] + counts[REVERTED]:
             raise
         advice = "the items above are done; a second run does the others"
         raise item_session.SiteMayBeChanged(f"{error}\n{advice}", error.exit_code) from error
 
-    say(", ".join(f"{kind}: {counts[kind]}" for kind in (REVERTED, RESTORED, NOT_REVERTED, LEFT)))
-    if has_committed() and counts[REVERTED]:
-        say(f"to undo these edits: --revert --at {run.last_tid_before.hex()} --user {item_session.USER}")
+    names = OF_A_DRY_RUN if arguments.dry_run else {}
+    say(", ".join(f"{names.get(kind, kind)}: {counts[kind]}" for kind in (REVERTED, RESTORED, NOT_REVERTED, LEFT)))
     return not counts[NOT_REVERTED]

@@ -115,8 +115,8 @@ def _by_path(state: State, path: str) -> Any:
             raise Error(
                 f"{item_tree.path_of(container) or '/'} had no {name!r} at {state}"
                 + (f"; it had {similar}" if similar else "")
-                + "\n  next: give the item's path from the site's id on, and --at before:TID of its deletion;"
-                "\n    zodbrepl ls --deleted shows both"
+                + "\n  next: give the item's path from the site's id on, and a moment at which it had that path;"
+                "\n    zodbrepl ls --deleted and ls --since show both"
             )
     return found
 

@@ -125,7 +125,7 @@ class States:
         """Only zodbrepl understands a time or a name. The plan of a recovery shows which tid it means."""
         with earlier.scratch_directory(self._arguments) as scratch:
             words = ["recover", "--dry-run", "--no-blobs", f"--at={moment}", f"--output={scratch}/Data.fs"]
-            plan = earlier.ask(self._arguments, words)
+            plan = earlier.ask(self._arguments, words, f"cannot use --at {moment}")
         backed_up = bytes.fromhex(plan["last_tid"])
         tid = max(backed_up, bytes.fromhex(plan["at"]["tid"]))
 
@@ -148,9 +148,9 @@ class States:
             state = self.at("before:" + tid.hex())
             return state if state.before <= tid else None
 
-        print("going on with a gap in the history", file=sys.stderr, flush=True)
+        print("so the history has a gap; going on: only a revert without --user undoes its changes", file=sys.stderr)
         with contextlib.suppress(earlier.Error):
-            chains = earlier.ask(self._arguments, ["list"])["chains"]
+            chains = earlier.ask(self._arguments, ["list"], "cannot list the backups")["chains"]
             ends = [entry.get("last_tid") for chain in chains for entry in chain["increments"]]
             earlier_ends = [end for end in ends if end and end < tid.hex()]
             return replace(self.at(max(earlier_ends)), is_exact=False) if earlier_ends else None

@@ -12,7 +12,7 @@ import transaction
 from Products.CMFCore.indexing import getQueue, processQueue
 from ZODB.POSException import ConflictError
 
-from . import item_session
+from . import item_session, item_tree
 from .earlier import Error
 from .item_job import Refusal
 from .item_restore import FATAL
@@ -56,6 +56,7 @@ class Batches:
         self._is_dry_run = is_dry_run
         self._size = MAX_BATCH
         self._next_progress = time.monotonic() + PROGRESS_SECONDS
+        self._last_tid_before: bytes = item_tree.at_path(app, site_path)._p_jar.db().lastTransaction()
         self.counts: Counter[str] = Counter()
 
     def begin(self) -> Any:
@@ -110,6 +111,11 @@ class Batches:
 
     def _print(self, outcome: Outcome) -> None:
         for kind, text in outcome.lines:
+            # This comes first, so that an interrupted run has it too. It also covers the runs that finish that one.
+            if kind == REVERTED and not self.counts[kind] and not self._is_dry_run:
+                undo = f"--at {self._last_tid_before.hex()} --user {item_session.USER}"
+                item_session.say(f"to undo the edits below, repeat this command with: {undo}")
+
             self.counts[kind] += 1
             if kind in OF_A_DRY_RUN:
                 item_session.say(f"{OF_A_DRY_RUN[kind] if self._is_dry_run else kind} {text}")

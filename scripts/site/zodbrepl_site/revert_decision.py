@@ -12,6 +12,7 @@ class Change(NamedTuple):
     number: int = 0  # of the state that has the value
     is_undone: bool = False  # it is by the account whose changes are undone
     user: str | None = ""  # None if the history has a gap there
+    is_revert: bool = False  # this script has made it
 
 
 class Decision(NamedTuple):
@@ -26,11 +27,19 @@ def decide(changes: list[Change]) -> Decision:
     of that value, and cannot be taken out of it.
     """
     kept = changes[:1]
+    of_account = []
     for change in changes[1:]:
+        if change.value == kept[-1].value:
+            continue
+        if change.is_undone:
+            of_account.append(change.value)
+        elif change.is_revert and change.value in of_account:  # a revert was undone in turn
+            change = change._replace(is_undone=True)
+
         base = _before_last_run(kept)
         if change.value == kept[base].value:  # somebody has put the value back
             del kept[base + 1 :]
-        elif change.value != kept[-1].value:
+        else:
             kept.append(change)
 
     base = _before_last_run(kept)

@@ -49,7 +49,6 @@ class Revert:
         self._comment = comment
         self._is_dry_run: bool = arguments.dry_run
         self._site_objects = SiteObjects(site)
-        self.last_tid_before: bytes = live.db().lastTransaction()
         self.batches = Batches(app, site_path, self._scope, comment, self._is_dry_run)
 
     def run(self) -> None:
@@ -149,15 +148,23 @@ class Revert:
             if decision.target is not None and decision.target.value != now.fields[name]:
                 targets[name] = decision.target
             if decision.obstacle is not None:
-                lines.append((NOT_REVERTED, f"{now.path}: {name}: {_reason(site, decision.obstacle)}"))
+                names = ", ".join(field.name for field in fields[name])
+                reason = _reason(site, decision.obstacle, is_partly_reverted=name in targets)
+                lines.append((NOT_REVERTED, f"{now.path}: {names}: {reason}"))
         if not targets:
             return lines
 
-        lines.insert(0, (REVERTED, f"{now.path}: {', '.join(targets)}"))
+        changed = [
+            field
+            for name, target in targets.items()
+            for field, earlier, current in zip(fields[name], target.value, now.fields[name])
+            if earlier != current
+        ]
+        lines.insert(0, (REVERTED, f"{now.path}: {', '.join(field.name for field in changed)}"))
         if getattr(aq_base(item), "_dav_writelocks", None) and item.wl_isLocked():
             lines.append((NOTE, f"{now.path} is open in an edit form; saving that form would undo the revert"))
         if not self._is_dry_run:
-            with editor.editing(item, [field for name in targets for field in fields[name]], self._comment):
+            with editor.editing(item, changed, self._comment):
                 for name, target in targets.items():
                     editor.copy_field(self._scope.find(known, target.number), item, fields[name])
             editor.verify(item, fields, now, {name: target.value for name, target in targets.items()})
@@ -186,13 +193,17 @@ def _find_tops(app: Any, start: State, names: list[str]) -> tuple[list[Known], s
 
 
 def _change(revision: Revision, value: Any) -> Change:
-    return Change(value, revision.number, revision.is_undone, revision.user)
+    return Change(value, revision.number, revision.is_undone, revision.user, revision.user == item_session.USER)
 
 
-def _reason(site: Any, obstacle: Change) -> str:
+def _reason(site: Any, obstacle: Change, is_partly_reverted: bool) -> str:
     if obstacle.user is None:
         return "it changed in a gap of the history, so the user is unknown"
-    return f"{login_of(site, obstacle.user) or 'a script'} has changed it since"
+
+    other = login_of(site, obstacle.user) or "a script"
+    if is_partly_reverted:
+        return f"the value that {other} has saved is back, and may contain an earlier change by that account"
+    return f"{other} has changed it since"
 
 
 def _left_to_do(past: Past, now: Snapshot) -> list[str]:
