@@ -42,7 +42,8 @@ def refer(each, path, related, linked):
         item.relatedItems = [RelationValue(getUtility(IIntIds).getId(target)) for target in targets]
         if item.portal_type == "Document":
             links = ["../resolveuid/" + plone.unrestrictedTraverse(other[1:]).UID() for other in linked]
-            item.text = RichTextValue("".join(f'<a href="{link}">link</a>' for link in links), "text/html")
+            html = "".join(f'<a href="{link}">link</a>' for link in links)
+            item.text = RichTextValue(html, "text/html", "text/x-html-safe")
             item.blocks = {str(n): {"@type": "image", "url": link} for n, link in enumerate(links)}
         modified(item)
         transaction.commit()

@@ -90,17 +90,21 @@ def register(job: Job) -> None:
 
     now = Registry(job.site)
     for item, then in _with_registry(job):
-        intid = then.intids.queryId(item.old)
-        if intid is None or intid in now.intids.refs or now.intids.queryId(item.new) is not None:
+        old_intid = then.intids.queryId(item.old)
+        intid = now.intids.queryId(item.new)
+        if old_intid is None or intid is None and old_intid in now.intids.refs:
             continue
 
-        for leftover in list(now.catalog.findRelationTokens({"from_id": intid}) or ()):
-            now.catalog.unindex_doc(leftover)
+        if intid is None:
+            intid = old_intid
+            for leftover in list(now.catalog.findRelationTokens({"from_id": intid}) or ()):
+                now.catalog.unindex_doc(leftover)
 
-        # The relations to an asset show the path in its key.
+        # The relations to an asset show the path in its key, which is that of one language.
         places = {path_of(place): place for place in item_lookup.in_each_language(item.new).values()}
-        key = IKeyReference(places.get(then.intids.refs[intid].path, item.new))
+        key = IKeyReference(places.get(then.intids.refs[old_intid].path, item.new))
         now.intids.refs[intid] = key
+        now.intids.ids.pop(key, None)
         now.intids.ids[key] = intid
 
     for item in job.each():
@@ -204,7 +208,8 @@ def _point_at(relation: Any, target: Any, now: Registry) -> None:
 
 
 def _retarget(job: Job, relation: Any, old_target: Any, now: Registry) -> None:
-    target = _counterpart(job, old_target)
+    # An asset's relation is not broken if Plone has unlisted it before its target was deleted. It keeps the intid.
+    target = now.item(relation.to_id) if old_target is None else job.counterpart(old_target)
     if target is None:
         relation.broken(None if old_target is None else path_of(old_target))
     else:
@@ -216,6 +221,8 @@ def _restore_outgoing(job: Job, item: Restored, then: Registry, now: Registry) -
     for old in then.from_item(item.old):
         old_target = then.item(old.to_id)
         if old.from_attribute == CHECKOUT and not _awaits_checkout(_counterpart(job, old_target), now):
+            continue
+        if old.from_attribute == LINK and old_target is None:  # restore_links finds it in the text
             continue
 
         relation = item.copier.copy(old)
@@ -240,12 +247,20 @@ def _broken_incoming(job: Job, item: Restored, then: Registry, now: Registry) ->
         if old.from_attribute == CHECKOUT and not _awaits_checkout(source, now):
             continue
 
-        broken = [r for r in _held(source, old.from_attribute, now) if _has_no_target(r, now)]
+        held = _held(source, old.from_attribute, now)
+        broken = [r for r in held if _has_no_target(r, now)]
         same = [r for r in broken if r._p_oid == old._p_oid]
-        # The copy in a restored source has another oid. Plone has noted only the name of its target.
-        named = [r for r in broken if _broken_name(r) == item.old.getId()]
+        # The copy in a restored source has another oid. Plone has noted only the name of its target, if anything.
         others = {r._p_oid for r in then.from_item(then.source_of(old)) if r.to_id != old.to_id}
-        yield from (same or [r for r in named if r._p_oid not in others])[:1]
+        named = [r for r in broken if _broken_name(r) == item.old.getId() and r._p_oid not in others]
+        yield from (same or named or _unnamed_in_place_of(old, held, then))[:1]
+
+
+def _unnamed_in_place_of(old: Any, held: list[Any], then: Registry) -> list[Any]:
+    """Returns the relation that has the position of an earlier one in its field, if it is broken and has no name."""
+    earlier = _held(then.source_of(old), old.from_attribute, then)
+    pairs = zip(earlier, held) if len(earlier) == len(held) else ()
+    return [r for was, r in pairs if was._p_oid == old._p_oid and r.isBroken() and not _broken_name(r)]
 
 
 def _held(source: Any, attribute: str, now: Registry) -> list[Any]:
