@@ -245,7 +245,7 @@ func (w *Walk) leadsOf(key leadsKey) (*leads, error) {
 	return l, nil
 }
 
-// relationClass is that of Plone's relations. Each edit of an item stores them again, so only a new target is a change.
+// relationClass is the class of Plone's relations. Each edit stores them again, so only a new target is a change.
 const relationClass = "z3c.relationfield.relation.RelationValue"
 
 var (
@@ -268,7 +268,8 @@ func (r Record) HasGenericClass() bool {
 
 func (v View) parseLeads(r Record, key leadsKey) (*leads, error) {
 	class := r.Class.String()
-	l := &leads{Record: r.Record, isBlob: r.Class.IsBlob(), revision: uint64(r.TID), end: v.end}
+	l := &leads{Record: r.Record, isBlob: r.Class.IsBlob(), end: v.end}
+	l.revision = uint64(r.TID)
 	l.isGeneric = isGeneric(class)
 	if slices.Contains(chunkClasses, class) {
 		return l, nil

@@ -51,7 +51,8 @@ def refer(each, path, related, linked):
 
 def is_link_upwards(kind, source, target):
     """Plone records a link to a missing item as one to a folder of the page. It never warns of such a link."""
-    return kind == "isReferencing" and source.startswith(target + "/")
+    source, target = ("/" + path.split("/", 2)[-1] for path in (source, target))
+    return kind == "isReferencing" and source != target and is_below(source, [target])
 
 
 def has_its_version(plone, item):
@@ -60,14 +61,14 @@ def has_its_version(plone, item):
 
 
 def can_delete(each, path):
-    """Plone fails to delete some folders whose items refer to each other."""
+    """A deletion fails in Plone if it breaks a relation of an asset whose versions an earlier deletion has purged."""
     from Products.CMFEditions.interfaces.IStorage import StorageRetrieveError
 
     folder, _, name = path.rpartition("/")
     with each.plone() as plone:
         try:
             plone.unrestrictedTraverse(folder[1:]).manage_delObjects([name])
-        except StorageRetrieveError:
+        except (StorageRetrieveError, AttributeError):
             return False
     return True
 

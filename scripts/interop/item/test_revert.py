@@ -304,6 +304,8 @@ class OneAccount(RevertCase):
             delete(path, by=THIEF)
         site.request("POST", both + "/@workflow/submit", {}, by=THIEF)
         edit(file, by=EDITOR, title="Better")
+        for transition in "publish", "retract":
+            site.request("POST", f"{mended}/@workflow/{transition}", {}, by=THIEF)
         return at
 
     def assert_only_the_thiefs_work_is_undone(self, at):
@@ -371,6 +373,23 @@ class OneAccount(RevertCase):
         at = site.last_tid()
         edit(event, by=THIEF, end="2021-01-01T11:00:00Z")
         self.assertEqual(["/event: end"], lines("reverted", self.revert_thief(at)))
+
+    def test_a_deleted_item_comes_back_without_the_readers_that_the_account_gave_it(self):
+        reader, accomplice = add_user("reader"), add_user("accomplice")
+        folder = self.create("folder", FOLDER)
+        page = self.create("folder/page")
+        at = site.last_tid()
+        for name, by in ("accomplice", THIEF), ("reader", EDITOR):
+            entry = {"id": name, "type": "user", "roles": {"Reader": True}}
+            site.request("POST", folder + "/@sharing", {"entries": [entry]}, by=by)
+        site.request("POST", page + "/@workflow/publish", {}, by=THIEF)
+        delete(folder, by=THIEF)
+
+        self.assertEqual([], lines("left", self.revert_thief(at)))
+        self.assertEqual([401, 401, 200], [site.status(page, user) for user in (None, accomplice, reader)])
+        self.assertEqual("private", site.request("GET", page)["review_state"])
+        self.assertEqual([], site.request("GET", f"/@search?path.query=/Plone{folder}", by=accomplice)["items"])
+        self.assert_second_run_changes_nothing(at, "--user", "thief")
 
     def test_a_revert_that_was_undone_can_be_repeated(self):
         page = self.create("page")

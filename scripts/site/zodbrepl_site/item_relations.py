@@ -306,7 +306,11 @@ def restore_links(job: Job) -> None:
         return set(retriever.retrieveLinks()) if retriever is not None else set()
 
     def targets_of(page: Any) -> set[int]:
-        return {relation.to_id for relation in getObjectsFromLinks(page, links_of(page))}
+        """Plone takes a link to a missing item for one to a folder of the page."""
+        links = links_of(page)
+        folders = [c for c in item_tree.containers(page) if uid_of(c)]
+        unlinked = {now.intids.queryId(c) for c in folders if not any(str(uid_of(c)) in link for link in links)}
+        return {relation.to_id for relation in getObjectsFromLinks(page, links)} - unlinked
 
     def add(page: Any, intid: int) -> None:
         if not now.from_item(page, from_attribute=LINK, to_id=intid):

@@ -67,6 +67,18 @@ def fields_of(item: Any) -> dict[str, list[Field]]:
     return groups
 
 
+class Sharing(NamedTuple):
+    roles: dict[str, set[str]]  # the local roles of each user and group
+    inherits: bool  # those of the folders above apply too
+
+    def keeps(self, before: Sharing, after: Sharing) -> bool:
+        """Reports whether anything is left of the change between two earlier values."""
+        names = (name for name in {*before.roles, *after.roles} if before.roles.get(name) != after.roles.get(name))
+        if any(self.roles.get(name) != before.roles.get(name) for name in names):
+            return True
+        return before.inherits != after.inherits and self.inherits == after.inherits
+
+
 class Snapshot(NamedTuple):
     """An item in one state, as plain data."""
 
@@ -87,8 +99,15 @@ def describe(setting: str, then: Snapshot, now: Snapshot) -> str:
     if setting == VIEW:
         return "it has another view or default page"
 
-    names = sorted(name for name in {*old[0], *new[0]} if old[0].get(name) != new[0].get(name))
+    names = sorted(name for name in {*old.roles, *new.roles} if old.roles.get(name) != new.roles.get(name))
     return "its sharing has changed" + (f" for {', '.join(names)}" if names else "")
+
+
+def last_status(item: Any) -> tuple[str, dict[str, Any]]:
+    """Returns the workflow that an item was last in, and its status there. Both are empty if it has had none."""
+    history = getattr(aq_base(item), "workflow_history", None) or {}
+    statuses = [(name, entries[-1]) for name, entries in history.items() if entries]
+    return max(statuses, key=lambda pair: float(pair[1].get("time") or 0), default=("", {}))
 
 
 class Editor:
@@ -118,14 +137,13 @@ class Editor:
             reader.touch(stored)
 
         parent = aq_parent(aq_inner(item))
-        last_entries = sorted((entries[-1] for entries in history.values() if entries), key=lambda e: e.get("time", 0))
         roles = getattr(base, "__ac_local_roles__", None) or {}
         settings = {
             PLACE: (None if item_lookup.is_asset_folder(parent) else uid_of(parent), item.getId()),
-            REVIEW_STATE: last_entries[-1].get("review_state") if last_entries else None,
-            SHARING: (
+            REVIEW_STATE: last_status(item)[1].get("review_state"),
+            SHARING: Sharing(
                 {name: set(granted) for name, granted in roles.items() if granted},
-                bool(getattr(base, "__ac_local_roles_block__", None)),
+                not getattr(base, "__ac_local_roles_block__", None),
             ),
             VIEW: (vars(base).get("layout"), vars(base).get("default_page")),
         }
@@ -169,7 +187,7 @@ def _has_current_version(repository: Any, item: Any) -> bool:
 
     try:
         return bool(repository.isUpToDate(item, getattr(aq_base(item), "version_id", None)))
-    except (ArchivistUnregisteredError, StorageRetrieveError):
+    except (ArchivistUnregisteredError, StorageRetrieveError, AttributeError):  # the last: that version was purged
         return False
 
 

@@ -13,7 +13,7 @@ from typing import Any
 from Acquisition import aq_base
 from ZODB.POSException import POSKeyError
 
-from . import item_restore, item_session, item_source, item_tree, revert_fields
+from . import item_restore, item_session, item_source, item_tree, revert_access, revert_fields
 from .earlier import USAGE, Error
 from .item_job import Refusal
 from .item_shared import SiteObjects
@@ -23,7 +23,7 @@ from .revert_batches import LEFT, NOT_REVERTED, NOTE, RESTORED, REVERTED, Batche
 from .revert_decision import Change, decide
 from .revert_fields import Editor, Snapshot
 from .revert_history import History
-from .revert_scope import Everybody, Known, OneAccount, Past, Revision, login_of, members_of
+from .revert_scope import Everybody, Known, OneAccount, Past, login_of, members_of
 
 # The walk through the folders takes a new view of the site after so many items, which empties the caches.
 WALK_BATCH = 1000
@@ -56,7 +56,7 @@ class Revert:
         self.batches.run(self._revert_fields, items, "compared")
 
     def _restore_deleted(self) -> list[Known]:
-        """Returns the items that the site has afterwards. A restored folder may have lost items before its deletion."""
+        """Returns the items that the site has afterwards. It also looks for deleted items in each restored folder."""
         seen = {known.uid for known in self._tops}
         present: list[Known] = []
         starts = self._tops
@@ -118,6 +118,10 @@ class Revert:
             return Outcome(done=batch)
 
         report = item_restore.restore(site, sources, self._site_objects)
+        for known, number in numbers.items():
+            if number and isinstance(self._scope, OneAccount):
+                revert_access.take_back(site, known.in_site(site), self._scope, number)
+
         # report.broken is left out, since a later batch may restore those targets.
         lines = [(RESTORED, line) for line in report.restored]
         lines += [(NOTE, line) for line in report.notes]
@@ -144,7 +148,7 @@ class Revert:
 
         targets: dict[str, Change] = {}
         for name in fields:
-            decision = decide([_change(revision, revision.snapshot.fields[name]) for revision in past.revisions])
+            decision = decide([revision.change(revision.snapshot.fields[name]) for revision in past.revisions])
             if decision.target is not None and decision.target.value != now.fields[name]:
                 targets[name] = decision.target
             if decision.obstacle is not None:
@@ -192,10 +196,6 @@ def _find_tops(app: Any, start: State, names: list[str]) -> tuple[list[Known], s
     return list(tops.values()), site_path
 
 
-def _change(revision: Revision, value: Any) -> Change:
-    return Change(value, revision.number, revision.is_undone, revision.user, revision.user == item_session.USER)
-
-
 def _reason(site: Any, obstacle: Change, is_partly_reverted: bool) -> str:
     if obstacle.user is None:
         return "it changed in a gap of the history, so the user is unknown"
@@ -211,12 +211,12 @@ def _left_to_do(past: Past, now: Snapshot) -> list[str]:
     texts = ["it is new"] if past.is_new else []
     for name, value in now.settings.items():
         pairs = zip(past.revisions, past.revisions[1:])
-        changed = (a for a, b in pairs if (b.is_undone or b.user is None) and _differ(a, b, name))
-        was = next(changed, None)
-        if was is not None and was.snapshot.settings[name] != value:
-            texts.append(revert_fields.describe(name, was.snapshot, now))
+        undone = ((a.snapshot, b.snapshot) for a, b in pairs if b.is_undone or b.user is None)
+        changes = [(a, b) for a, b in undone if a.settings[name] != b.settings[name]]
+        if not changes or changes[0][0].settings[name] == value:
+            continue
+
+        # Others may have changed the sharing for other people.
+        if name != revert_fields.SHARING or any(value.keeps(a.settings[name], b.settings[name]) for a, b in changes):
+            texts.append(revert_fields.describe(name, changes[0][0], now))
     return texts
-
-
-def _differ(a: Revision, b: Revision, setting: str) -> bool:
-    return bool(a.snapshot.settings[setting] != b.snapshot.settings[setting])

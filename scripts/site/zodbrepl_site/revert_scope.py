@@ -19,6 +19,7 @@ from .item_job import Refusal
 from .item_source import Source
 from .item_states import State, has_history_from
 from .item_tree import path_of, uid_of
+from .revert_decision import Change
 from .revert_fields import Snapshot
 from .revert_history import History, first_where
 
@@ -49,6 +50,10 @@ class Revision(NamedTuple):
     number: int
     is_undone: bool = False
     user: str | None = ""
+
+    def change(self, value: Any) -> Change:
+        """Returns one value of the snapshot, with who has left it."""
+        return Change(value, self.number, self.is_undone, self.user, is_revert=self.user == item_session.USER)
 
 
 class Past(NamedTuple):
