@@ -543,8 +543,7 @@ class Batches(RevertCase):
             while not written:
                 time.sleep(0.01)
             words = ["/Plone" + self.top, "--revert", "--at", at, "--user", "thief"]
-            while site.run("zconsole", "run", site.conf, SCRIPT, *words, check=False).returncode == item_session.BUSY:
-                pass
+            site.run("zconsole", "run", site.conf, SCRIPT, *words)
         finally:
             is_done.set()
             editor.join()

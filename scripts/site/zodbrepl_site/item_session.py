@@ -28,6 +28,7 @@ from .earlier import Error
 USER = "restore_item.py"
 BUSY = 75
 ATTEMPTS = 5
+MAX_WAIT_SECONDS = 5
 
 
 class SiteMayBeChanged(Error):
@@ -89,13 +90,14 @@ def commit(description: str) -> None:
         ) from error
 
 
-def wait_after_conflict(failures: int) -> None:
+def wait_after_conflict(failures: int, attempts: int = ATTEMPTS) -> None:
     """Prepares the next attempt, or gives up."""
     transaction.abort()
-    if failures >= ATTEMPTS:
+    if failures >= attempts:
         advice = "run this again when the site is less busy"
-        raise Error(f"each of {ATTEMPTS} attempts had a conflict\n  next: {advice}", BUSY)
-    time.sleep(random.uniform(0, failures))
+        raise Error(f"each of {attempts} attempts had a conflict\n  next: {advice}", BUSY)
+
+    time.sleep(random.uniform(0, MAX_WAIT_SECONDS * failures / attempts))
 
 
 def say(line: str) -> None:

@@ -19,6 +19,8 @@ from .item_restore import FATAL
 from .revert_scope import Everybody, Known
 
 MAX_BATCH = 50
+# A run has thousands of commits, and one unlucky item must not end it.
+ATTEMPTS_FOR_ONE = 50
 PROGRESS_SECONDS = 5
 
 RESTORED = "restored"
@@ -87,7 +89,7 @@ class Batches:
                 # A smaller batch takes less time, in which fewer editors commit.
                 failures += len(batch) == 1
                 self._size = max(1, len(batch) // 4)
-                item_session.wait_after_conflict(failures)
+                item_session.wait_after_conflict(failures, ATTEMPTS_FOR_ONE)
                 continue
 
             self._print(outcome)

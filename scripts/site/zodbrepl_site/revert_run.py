@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 from collections import deque
+from collections.abc import Callable
 from typing import Any
 
 from Acquisition import aq_base
@@ -19,7 +20,7 @@ from .item_job import Refusal
 from .item_shared import SiteObjects
 from .item_states import State, States
 from .item_tree import path_of, uid_of
-from .revert_batches import LEFT, NOT_REVERTED, NOTE, RESTORED, REVERTED, Batches, Outcome
+from .revert_batches import LEFT, MAX_BATCH, NOT_REVERTED, NOTE, RESTORED, REVERTED, Batches, Outcome
 from .revert_decision import Change, decide
 from .revert_fields import Editor, Snapshot
 from .revert_history import History
@@ -48,6 +49,7 @@ class Revert:
 
         self._comment = comment
         self._is_dry_run: bool = arguments.dry_run
+        self._pasts: dict[tuple[str, bytes], Past] = {}
         self._site_objects = SiteObjects(site)
         self.batches = Batches(app, site_path, self._scope, comment, self._is_dry_run)
 
@@ -139,11 +141,23 @@ class Revert:
                     raise Refusal(f"an object or a blob of it is missing: {error}") from error
         return outcome
 
+    def _past(self, known: Known, now: Snapshot, read: Callable[[Any], Snapshot]) -> Past:
+        """Keeps the answers for the attempts after a conflict, which must be short to get in between the editors."""
+        if not isinstance(self._scope, OneAccount):  # its answer is quick, and contains uncommitted values
+            return self._scope.past(known, now, read)
+
+        key = known.uid, now.serial
+        if key not in self._pasts:
+            self._pasts[key] = self._scope.past(known, now, read)
+        if len(self._pasts) > 2 * MAX_BATCH:
+            del self._pasts[next(iter(self._pasts))]
+        return self._pasts[key]
+
     def _revert_item(self, site: Any, known: Known, item: Any) -> list[tuple[str, str]]:
         editor = Editor(site)
         fields = revert_fields.fields_of(item)
         now = editor.read(item, fields)
-        past = self._scope.past(known, now, lambda old: editor.read(old, fields))
+        past = self._past(known, now, lambda old: editor.read(old, fields))
         lines = [(LEFT, f"{now.path}: {text}") for text in _left_to_do(past, now)]
 
         targets: dict[str, Change] = {}
