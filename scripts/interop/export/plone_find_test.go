@@ -25,11 +25,12 @@ func TestFindListsTheItemsThatPloneHas(t *testing.T) {
 	site := built.PloneSite(t, root)
 	data, answers := "--data="+site+"/Data.fs", answersOf(t, site)
 
-	for _, text := range []string{"ARTICLE 1", "phöto-", ".pdf", "section"} {
-		plain := strings.ReplaceAll(strings.ToLower(text), "ö", "o")
+	for _, text := range []string{"ARTICLE 1", "1 article", "phöto-", ".pdf", "section"} {
+		words := strings.Fields(strings.ReplaceAll(strings.ToLower(text), "ö", "o"))
 		var want, got []string
 		for _, a := range answers {
-			if strings.Contains(strings.ToLower(path.Base(a.Path)+"\n"+a.Title), plain) {
+			names := strings.ToLower(path.Base(a.Path) + "\n" + a.Title)
+			if !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(names, word) }) {
 				want = append(want, strings.Join([]string{a.Path, a.Type, a.Title, "Volto " + a.Editor}, "|"))
 			}
 		}
