@@ -50,5 +50,5 @@ func runModule(t *testing.T, environment, frontend, module string) {
 		"PYTHONDONTWRITEBYTECODE=1", "TZ=UTC")
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	require.Regexp(t, `Ran [1-9]\d* tests`, string(out))
+	require.Regexp(t, `Ran [1-9]\d* test`, string(out))
 }

@@ -86,7 +86,7 @@ class CommandLines(Case):
         self.assertEqual(200_000, len(site.request("GET", news + "/report/@@download/file", accept="*/*")))
         backup()
         listing = site.run(ZODBREPL, "ls", "/Plone" + self.top, "--deleted", "-r", "repo")
-        self.assertNotRegex(listing.stdout + listing.stderr, "zodbrepl export|restore_item")
+        self.assertNotRegex(listing.stdout + listing.stderr, "zodbrepl export|zconsole run")
         pack()
         self.assertEqual("", site.run("fsrefs", "Data.fs").stdout)
 
