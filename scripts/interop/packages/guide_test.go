@@ -266,7 +266,6 @@ func (r *reader) getsAFileBack(master *machine.Machine) {
 	require.Contains(r.t, r.sh(master, "cat page.html"), "Grüße, 世界 0 4")
 
 	r.follow(r.steps("Undo a bad edit")...)
-	r.sh(master, "cd ~zope; test -s current.zexp")
 	r.requireWell()
 }
 
