@@ -144,16 +144,28 @@ class Accounts(Case):
         self.assertIn("the account namesake no longer exists", self.restore(folder, "--at", at))
         self.assertEqual((401, []), (site.status(page, newcomer), found_by(newcomer, page)))
 
-    def test_a_new_password_is_no_new_account_and_a_pack_makes_that_unknown(self):
+    def test_a_new_password_is_no_new_account(self):
         folder, page = self.shared_folder("forgetful")
         at = delete(folder)
         site.request("PATCH", "/@users/forgetful", {"password": "Another-12345"})
-        self.assertNotIn("forgetful", self.restore(folder, "--at", at, "--dry-run"))
 
+        self.assertNotIn("forgetful", self.restore(folder, "--at", at))
+        self.assertEqual(200, site.status(page, "forgetful:Another-12345"))
+
+    def test_after_a_pack_only_an_unchanged_account_gets_its_roles(self):
+        folder, page = self.shared_folder("successor")
+        unchanged = add_user("unchanged")
+        share(folder, "unchanged")
+        at = delete(folder)
+        site.request("DELETE", "/@users/successor")
+        newcomer = add_user("successor")
         backup()
         pack()
-        self.assertIn("forgetful keeps its roles, but has another password", self.restore(folder, "--at", at))
-        self.assertEqual(200, site.status(page, "forgetful:Another-12345"))
+
+        output = self.restore(folder, "--at", at, code=6)
+        self.assertIn(f"not restored: the roles of successor on /Plone{folder}: ", output)
+        self.assertEqual((401, []), (site.status(page, newcomer), found_by(newcomer, page)))
+        self.assertEqual(200, site.status(page, unchanged))
 
 
 class SharedObjects(Case):

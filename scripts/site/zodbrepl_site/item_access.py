@@ -6,6 +6,7 @@ Both are stored in each item. When a workflow changes or an account is deleted, 
 from __future__ import annotations
 
 from collections import defaultdict
+from enum import Enum, auto
 from typing import Any
 
 from AccessControl.PermissionRole import rolesForPermissionOn
@@ -66,21 +67,35 @@ def _enter_workflow(item: Restored, workflow: Any, viewers: set[str]) -> str:
     return state
 
 
+class Account(Enum):
+    """What has become of the user or group that had a name in an earlier state."""
+
+    SAME = auto()
+    DELETED = auto()
+    UNKNOWN = auto()
+
+
 def remove_roles_of_deleted_accounts(job: Job) -> None:
     """A role belongs to a name, so the next person with that name would get it."""
-    is_gone: dict[tuple[State, str], bool] = {}
-    removed: dict[str, list[str]] = defaultdict(list)
+    accounts: dict[tuple[State, str], Account] = {}
+    removed: dict[tuple[str, Account], list[str]] = defaultdict(list)
     for item in job.copies():
         for name in list(getattr(aq_base(item.new), "__ac_local_roles__", None) or ()):
             key = item.source.state, name
-            if key not in is_gone:
-                is_gone[key] = not _exists(job.site, name) or _was_replaced(job, item.source, name)
-            if is_gone[key]:
+            if key not in accounts:
+                accounts[key] = _account(job.site, item.source, name)
+            if accounts[key] is not Account.SAME:
                 item.new.manage_delLocalRoles([name])
-                removed[name].append(path_of(item.new))
+                removed[name, accounts[key]].append(path_of(item.new))
 
-    for name, paths in removed.items():
-        job.report.notes.append(f"the account {name} no longer exists; its roles stay away from {some_of(paths)}")
+    for (name, account), paths in removed.items():
+        if account is Account.DELETED:
+            job.report.notes.append(f"the account {name} no longer exists; its roles stay away from {some_of(paths)}")
+        else:
+            job.report.missing.append(
+                f"the roles of {name} on {some_of(paths)}: it has another password now, and a pack hides whether it "
+                "is a new account\n  next: if it is the same person, give the roles again on the sharing page"
+            )
 
 
 def _exists(site: Any, name: str) -> bool:
@@ -91,25 +106,23 @@ def _exists(site: Any, name: str) -> bool:
     return site.acl_users.getGroupById(name) is not None
 
 
-def _was_replaced(job: Job, source: Source, name: str) -> bool:
-    """Reports whether a user of Plone's own list was deleted since, and another one has got the name."""
+def _account(site: Any, source: Source, name: str) -> Account:
+    """Only for a user of Plone's own list can it be seen that the name was deleted, and given to somebody else."""
+    if not _exists(site, name):
+        return Account.DELETED
+
     then = item_tree.at_path(source.site, "acl_users/source_users")
-    now = item_tree.at_path(job.site, "acl_users/source_users")
+    now = item_tree.at_path(site, "acl_users/source_users")
     if then is None or now is None or then._user_passwords.get(name) == now._user_passwords.get(name):
-        return False  # a password's hash has a random salt
+        return Account.SAME  # a password's hash has a random salt
 
     database = now._p_jar.db()
     for tid in _changes_of_tree(now._userid_to_login, source.state.before):
         with State.open(database, after(tid), now._p_jar) as state:
             users = item_tree.at_path(state.app, path_of(now))
             if name not in users._userid_to_login:
-                return True
-
-    if not has_history_from(database, source.state.before):
-        job.report.notes.append(
-            f"{name} keeps its roles, but has another password now: if that is a new account, change the sharing"
-        )
-    return False
+                return Account.DELETED
+    return Account.SAME if has_history_from(database, source.state.before) else Account.UNKNOWN
 
 
 def _changes_of_tree(tree: Any, since: bytes) -> set[bytes]:
