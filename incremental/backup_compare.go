@@ -113,8 +113,8 @@ func (r *run) compare(ctx context.Context, seen observation, isSuspect bool) (c 
 	}
 	same, err := r.continuesJournal(at, c.source)
 	if !same {
-		c.noDelta = fmt.Sprintf("Data.fs differs from the journal of the live backup after position %d: it was "+
-			"packed or replaced", at.last.End)
+		c.noDelta = fmt.Sprintf("Data.fs differs from the journal of the live backup after position %d: %s",
+			at.last.End, history.PackedOrReplaced)
 	}
 	return c, err
 }
@@ -131,8 +131,8 @@ func (r *run) compareBytes(ctx context.Context, seen observation, src source, is
 	last, boundary := at.last.Entry, at.last.Boundary()
 	size, err := src.Size()
 	if err != nil || size < boundary.Position {
-		c.noDelta = fmt.Sprintf("Data.fs has %d bytes, %d were backed up: it was packed or replaced", size,
-			boundary.Position)
+		c.noDelta = fmt.Sprintf("Data.fs has %d bytes, %d were backed up: %s", size, boundary.Position,
+			history.PackedOrReplaced)
 		return c, err
 	}
 	holds, err := r.holdsEnd(at, src)
@@ -154,8 +154,8 @@ func (r *run) compareBytes(ctx context.Context, seen observation, src source, is
 	case err != nil:
 		return c, fmt.Errorf("%s: %w", src.Name(), err)
 	case !holds:
-		c.noDelta = fmt.Sprintf("the bytes of Data.fs before position %d are not those that were backed up: it was "+
-			"packed or replaced", boundary.Position)
+		c.noDelta = fmt.Sprintf("the bytes of Data.fs before position %d are not those that were backed up: %s",
+			boundary.Position, history.PackedOrReplaced)
 	case c.likeness == continuity.Intact:
 		hint.Compared, hint.Boundary = src.id, boundary
 	}
@@ -175,7 +175,7 @@ func (r *run) compareHashes(ctx context.Context, seen observation, c *comparison
 	report, err := scrub.Compare(ctx, r.scrubOptions(c.File, c.Name(), chain))
 	switch {
 	case errors.Is(err, scrub.ErrOther):
-		c.noDelta = "Data.fs differs from the backup: it was packed or replaced"
+		c.noDelta = "Data.fs differs from the backup: " + history.PackedOrReplaced
 		return nil
 	case err != nil:
 		return r.dir.Unreadable(c.File, err)

@@ -1,11 +1,18 @@
 package history
 
-import "strings"
+import (
+	"strings"
+
+	"zodbrepl/filestorage"
+)
 
 // A rollback is a full backup of a Data.fs that a person has put in place of the backed-up one. Each standby must
 // learn of it, also one whose repository no longer has that entry, and the format has no member for it. So the reason
 // of that full backup and of every later one ends with these words, and the name of the entry.
 const rollbackMark = "; last rollback: "
+
+// PackedOrReplaced ends the reason of a full backup whose Data.fs does not begin with the bytes of the chain before it.
+const PackedOrReplaced = "it was packed or replaced"
 
 // MarkRollback records in the reason of a full backup the newest rollback that led to it: the backup itself, or an
 // earlier one. The zero name changes nothing.
@@ -23,6 +30,12 @@ func (d *Data) LastRollback() Name {
 
 // HasRollbackAfter reports whether a full backup is a rollback after an entry, or follows one.
 func (d *Data) HasRollbackAfter(entry Name) bool { return d.LastRollback().Compare(entry) > 0 }
+
+// IsUnmarkedRollback reports whether a full backup is of a replaced Data.fs, which no new pack explains. Releases before
+// 2.0 left no other trace of a rollback. packedTo is the highest PackedTo of the earlier full backups.
+func (d *Data) IsUnmarkedRollback(packedTo filestorage.TID) bool {
+	return strings.HasSuffix(d.Why(), PackedOrReplaced) && d.PackedTo <= packedTo
+}
 
 // Why returns the reason without the mark of a rollback.
 func (d *Data) Why() string {

@@ -37,27 +37,42 @@ type Rollback struct {
 	journal *Branch // has Undone; nil: an increment has it
 }
 
-// Rollbacks returns the rollbacks that the full backups of a repository name; both lists begin with the oldest. It
+// Rollbacks returns the rollbacks that the full backups of a repository record; both lists begin with the oldest. It
 // reads nothing if there are none. With an error, it returns those that it has found.
 func Rollbacks(ctx context.Context, src backend.Source, fulls []repository.Increment) (all []Rollback, _ error) {
 	var last history.Name
+	var packedTo filestorage.TID
 	for _, full := range fulls {
-		if full.Entry == nil || !full.Entry.Data.HasRollbackAfter(last) {
+		if full.Entry == nil {
 			continue
 		}
-		r, err := ReadRollback(ctx, src, *full.Entry)
+		data := full.Entry.Data
+		name := data.LastRollback()
+		if data.IsUnmarkedRollback(packedTo) {
+			name = full.Entry.Name
+		}
+		packedTo = max(packedTo, data.PackedTo)
+		if name.Compare(last) <= 0 {
+			continue
+		}
+
+		r, err := readRollback(ctx, src, *full.Entry, name)
 		if err != nil {
 			return all, err
 		}
 		all = append(all, r)
-		last = r.Entry
+		last = name
 	}
 	return all, nil
 }
 
 // ReadRollback returns the rollback that a full backup names; it must name one. It reads no increment.
 func ReadRollback(ctx context.Context, src backend.Source, full history.Record) (Rollback, error) {
-	r := Rollback{Entry: full.Data.LastRollback(), Full: full, src: src}
+	return readRollback(ctx, src, full, full.Data.LastRollback())
+}
+
+func readRollback(ctx context.Context, src backend.Source, full history.Record, entry history.Name) (Rollback, error) {
+	r := Rollback{Entry: entry, Full: full, src: src}
 	log := repository.ReadLog(src)
 	own, err := log.Read(ctx, r.Entry)
 	if err == nil && own.Kind == history.Full {

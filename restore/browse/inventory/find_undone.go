@@ -119,7 +119,7 @@ func (u *undoneSearch) addRollbacks(ctx context.Context, src backend.Source, ful
 	return err == nil
 }
 
-// rollbacksOf returns the rollbacks of a copy. It lists the copy only if fulls is nil.
+// rollbacksOf returns the rollbacks that a repository records. fulls are its full backups; if nil, it lists them.
 func rollbacksOf(ctx context.Context, src backend.Source, fulls []repository.Increment) ([]branch.Rollback, error) {
 	if fulls == nil {
 		c, err := catalog.Read(ctx, src, catalog.Options{Skim: true})
@@ -161,7 +161,7 @@ func (u *undoneSearch) findTo(ctx context.Context, r *branch.Rollback) error {
 
 // matchesOf returns the matches that a rollback has undone.
 func (u *undoneSearch) matchesOf(ctx context.Context, r *branch.Rollback) ([]Match, error) {
-	if err := u.findTo(ctx, r); err != nil {
+	if err := u.findTo(ctx, r); err != nil || r.To == r.Undone {
 		return nil, err
 	}
 	found, err := u.searchAt(ctx, r, r.Undone)
