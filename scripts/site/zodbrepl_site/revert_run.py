@@ -20,11 +20,12 @@ from .item_job import Refusal
 from .item_shared import SiteObjects
 from .item_states import State, States
 from .item_tree import path_of, uid_of
+from .revert_account import login_of
 from .revert_batches import LEFT, MAX_BATCH, NOT_REVERTED, NOTE, RESTORED, REVERTED, Batches, Outcome
 from .revert_decision import Change, decide
 from .revert_fields import Editor, Snapshot
 from .revert_history import History
-from .revert_scope import Everybody, Known, OneAccount, Past, login_of, members_of
+from .revert_scope import Everybody, Known, OneAccount, Past, members_of
 
 # The walk through the folders takes a new view of the site after so many items, which empties the caches.
 WALK_BATCH = 1000

@@ -6,15 +6,13 @@ item has had. They number the earlier states; 0 is that of the moment.
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 from Acquisition import aq_base
 from persistent.timestamp import TimeStamp
 
-from . import item_lookup, item_session, item_tree
-from .earlier import USAGE, Error
+from . import item_lookup, item_session, item_tree, revert_account
 from .item_job import Refusal
 from .item_source import Source
 from .item_states import State, has_history_from
@@ -22,8 +20,6 @@ from .item_tree import path_of, uid_of
 from .revert_decision import Change
 from .revert_fields import Snapshot
 from .revert_history import History, first_where
-
-MAX_USERS = 20
 
 
 class Known(NamedTuple):
@@ -120,43 +116,11 @@ class OneAccount(Everybody):
     def __init__(self, history: History, name: str, site: Any) -> None:
         super().__init__(history.state(0), path_of(site), site._p_jar)
         self._history = history
-        self._id = self._user_id(name, site)
-
-    def _user_id(self, name: str, site: Any) -> str:
-        ids = {self.id_in(user) for user in self._history.users}
-        if name in ids:
-            return name
-        if name.strip("/ ") in {user.strip("/ ") for user in self._history.users}:  # with its user folder
-            return self.id_in(name)
-
-        # The account may have been deleted since.
-        sources = (item_tree.at_path(each, "acl_users/source_users") for each in (site, self.site(0)))
-        logins = [source._login_to_userid.get(name) for source in sources if source is not None]
-        users = [site.acl_users.getUser(name)]
-        for candidate in [*logins, *(user.getId() for user in users if user is not None)]:
-            if candidate in ids:
-                return str(candidate)
-        if self._history.has_gap:
-            return next(filter(None, logins), name)
-
-        names = sorted(login_of(site, each) for each in ids if each)
-        listed = ", ".join(names[:MAX_USERS] + ["..."] * (len(names) > MAX_USERS)) or "none"
-        raise Error(
-            f"{name!r} has changed nothing since {self._start.time}\n"
-            f"  next: check the moment and the name; the users since then are: {listed}",
-            USAGE,
-        )
-
-    def id_in(self, user: str) -> str:
-        """Returns the id in the user of a transaction. Zope puts the path of its user folder and a space before it."""
-        prefix = self._site_path.lstrip("/") + " "
-        if user.lstrip("/").startswith(prefix):
-            return user.lstrip("/")[len(prefix) :]
-        return user.split(" ", 1)[-1]
+        self._id = revert_account.find_id(name, history, site)
 
     def _author(self, number: int) -> str | None:
         user = self._history.user(number) if number else ""
-        return None if user is None else self.id_in(user)
+        return None if user is None else revert_account.id_in(user, self._site_path)
 
     def state(self, number: int) -> State:
         return self._history.state(number)
@@ -254,9 +218,3 @@ def _last_change_of_members(folder: Any) -> bytes:
     stored = aq_base(folder) if counter is None else counter
     stored._p_activate()
     return bytes(stored._p_serial)
-
-
-def login_of(site: Any, user_id: str) -> str:
-    with contextlib.suppress(AttributeError):
-        return str(site.acl_users.getUserById(user_id).getUserName())
-    return user_id
