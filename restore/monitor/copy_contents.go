@@ -79,7 +79,8 @@ func (c *Copy) measure(ctx context.Context, p Place, head history.Ref) error {
 	}
 	if full, ok, err := log.FullOf(ctx, newest); err == nil && ok {
 		c.Full = full.Data.StoredSize
-		c.newestFull, c.measured = full, p.Source
+		c.newestFull = full
+		c.measured = p.Source
 		if err := c.findFiles(ctx, p.Source, full, newest); err != nil {
 			return err
 		}

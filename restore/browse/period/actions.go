@@ -24,10 +24,11 @@ type Action struct {
 	firstTID filestorage.TID
 }
 
-// actions are those of one item. Its methods do not change the receiver, so a copy of the slice is a snapshot.
+// actions lists what each user has done to one item. Its methods return a new list, and leave the receiver unchanged.
 type actions []Action
 
-// with adds an action, or merges it with the same action of the same user. c is nil if the transaction is not known.
+// with returns the list with an action that the transaction c has made; c is nil if that is not known. If the same user
+// already has an action of that kind, the two become one.
 func (all actions) with(a Action, c *browse.Change) actions {
 	if c != nil {
 		a.Change = *c

@@ -138,7 +138,9 @@ func (s *workSearch) resumeEdits(ctx context.Context, it *workItem) {
 	if ctx.Err() != nil {
 		*e, *it.row = before, row
 	} else if e.packed == nil {
-		e.last, e.oldest, e.oldestStates = nil, nil, nil
+		e.last = nil
+		e.oldest = nil
+		e.oldestStates = nil
 	}
 }
 

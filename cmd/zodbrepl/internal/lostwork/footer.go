@@ -35,7 +35,7 @@ type commandKind struct {
 // option is an option that selects an item or its output, with its value. Any other word of a command has no value.
 type option struct{ name, value string }
 
-// placeholders has the options whose values differ from row to row.
+// placeholders maps each option whose value differs from row to row to its form in the command below the list.
 var placeholders = map[string]option{
 	"--path":  {"--path", "PATH"},
 	"--oid":   {"--path", "PATH"},
