@@ -156,7 +156,6 @@ func TestFindSearchesTheJournalThatARollbackHasSetAside(t *testing.T) {
 	s.untilShipped()
 	live.stop(t, syscall.SIGKILL)
 	require.NoError(t, os.Remove(s.data))
-	s.configure("scratch: " + t.TempDir()) // without the target, which refuses to give up its journal
 	s.rollBack(to)
 
 	rows, m := s.found("journal")

@@ -145,6 +145,35 @@ func TestAStandbyFollowsTheDiscardOfCommitsThatOnlyAJournalHas(t *testing.T) {
 	}
 }
 
+func TestARollbackOfALostDataFSUndoesTheJournalOfEachCopy(t *testing.T) {
+	for _, point := range []string{"in an increment", "at the start of the journal"} {
+		for _, crash := range []string{"", "recovered in place", "rollback recorded"} {
+			t.Run(point+"/"+crash, func(t *testing.T) {
+				testkit.OneIn(t, 3)
+				s := newBadDay(t, "directory")
+				s.commitToJournal()
+				undone, undoneData := s.lastTID(), s.read(s.data)
+				require.NoError(t, errors.Join(os.Remove(s.data), os.RemoveAll(s.blobs)))
+				line, want := s.undo(), s.goodData
+				if point == "at the start of the journal" {
+					line, want = "recover --in-place --at "+s.last.String(), s.atLast
+				}
+
+				if crash != "" {
+					killAt(t, crash, line)
+				}
+				s.run(0, line)
+				requireExpired(t, want, s.data)
+				s.requireNoRecords()
+				s.requireRecovered("-r READ")
+				s.run(0, "recover -r READ -o undone.fs --blobs undone-blobs --at "+undone.String())
+				testkit.RequireSame(t, undoneData, s.read("undone.fs"))
+				s.requireFollowing()
+			})
+		}
+	}
+}
+
 func TestAPendingRollbackIsNoConsentToAnotherDataFS(t *testing.T) {
 	s := newBadDay(t, "directory")
 	killAt(t, "rollback pending", s.undo())

@@ -76,6 +76,16 @@ func (p *Recovery) isRollback(ctx context.Context, doc Result) bool {
 	return !doc.Newest || p.intent.HasUnsaved || isBeforeRepository
 }
 
+// undoesJournal reports whether the recovery undoes commits that the repository has only in the journal of a live
+// backup. That happens if Data.fs is lost or damaged, so that no last increment could be made of them.
+func (p *Recovery) undoesJournal(ctx context.Context, doc Result) bool {
+	if p.point.Latest && !p.point.Before {
+		return false
+	}
+	saved, err := live.ReadSaved(ctx, p.backup.Repository, p.data) // the backup reports an error
+	return err == nil && saved.Journal.LastTID > max(saved.Increment.LastTID, doc.LastTID)
+}
+
 // settle makes a Data.fs that may have lost commits ready for ZEO and for any backup. It writes nothing into the
 // repository.
 func (p *Recovery) settle(ctx context.Context, isRollback bool) error {

@@ -231,7 +231,7 @@ func (p *Recovery) plan(ctx context.Context, unsaved error) (doc Result, err err
 		p.intent.After = p.ownLog(ctx).Hint().Head.Name
 	}
 	givesUpUnsaved := unsaved != nil && p.options.Discard && p.stale == nil
-	if givesUpUnsaved && doc.UndoesWork() && doc.Undone.LastTID > p.lastSaved(ctx) {
+	if givesUpUnsaved && doc.UndoesWork() && doc.Undone.LastTID > p.lastSaved(ctx) || p.undoesJournal(ctx, doc) {
 		p.intent.HasUnsaved = true
 	}
 	if earlier := rollback.ReadPending(ctx, p.data); earlier != nil && earlier.HasUnsaved { // it may be replaced
