@@ -11,7 +11,7 @@ import (
 // of that full backup and of every later one ends with these words, and the name of the entry.
 const rollbackMark = "; last rollback: "
 
-// PackedOrReplaced ends the reason of a full backup whose Data.fs does not begin with the bytes of the chain before it.
+// PackedOrReplaced ends the reason of a full backup whose Data.fs does not begin with the backed-up bytes.
 const PackedOrReplaced = "it was packed or replaced"
 
 // MarkRollback records in the reason of a full backup the newest rollback that led to it: the backup itself, or an
@@ -31,8 +31,8 @@ func (d *Data) LastRollback() Name {
 // HasRollbackAfter reports whether a full backup is a rollback after an entry, or follows one.
 func (d *Data) HasRollbackAfter(entry Name) bool { return d.LastRollback().Compare(entry) > 0 }
 
-// IsUnmarkedRollback reports whether a full backup is of a replaced Data.fs, which no new pack explains. Releases before
-// 2.0 left no other trace of a rollback. packedTo is the highest PackedTo of the earlier full backups.
+// IsUnmarkedRollback reports whether a full backup is of a replaced Data.fs, and no new pack explains that.
+// Releases before 2.0 left no other trace of a rollback. packedTo is the highest PackedTo of earlier full backups.
 func (d *Data) IsUnmarkedRollback(packedTo filestorage.TID) bool {
 	return strings.HasSuffix(d.Why(), PackedOrReplaced) && d.PackedTo <= packedTo
 }

@@ -27,8 +27,8 @@ type Action struct {
 // actions lists what each user has done to one item. Its methods return a new list, and leave the receiver unchanged.
 type actions []Action
 
-// with returns the list with an action that the transaction c has made; c is nil if that is not known. If the same user
-// already has an action of that kind, the two become one.
+// with returns the list with an action that the transaction c has made; c is nil if that is not known. If the same
+// user already has an action of that kind, the two become one.
 func (all actions) with(a Action, c *browse.Change) actions {
 	if c != nil {
 		a.Change = *c
